@@ -6,7 +6,7 @@
 use crate::certificate_authority::{CertificateAuthority, ClusterSecret, Fingerprint, TrustError};
 use crate::credentials::{Chain, Credentials, TlsKey};
 use crate::identity::Identity;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -53,19 +53,20 @@ impl ClusterCas {
     /// Returns the CAs that are not known to be retired.
     #[must_use]
     pub fn active(&self) -> Vec<Fingerprint> {
-        self.lock().iter().map(|ca| ca.fingerprint()).collect()
+        self.active.lock().iter().map(|ca| ca.fingerprint()).collect()
     }
 
     /// Returns the cluster's current CA, as far as this service knows.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
-        self.lock()[0].fingerprint()
+        self.active.lock()[0].fingerprint()
     }
 
     /// Returns the active CA with this fingerprint.
     #[must_use]
     pub fn get(&self, fingerprint: Fingerprint) -> Option<Arc<CertificateAuthority>> {
-        self.lock()
+        self.active
+            .lock()
             .iter()
             .find(|ca| ca.fingerprint() == fingerprint)
             .cloned()
@@ -79,7 +80,7 @@ impl ClusterCas {
 
     /// Drops the CA that `row` has retired. A row that does not [fit](Self::fits) is ignored, because it may be outdated.
     pub fn follow(&self, row: &CaRow) {
-        let mut active = self.lock();
+        let mut active = self.active.lock();
         let mut kept = active.clone();
         kept.retain(|ca| !row.retired.contains(&ca.fingerprint()));
         kept.sort_by_key(|ca| ca.fingerprint() != row.current);
@@ -98,7 +99,7 @@ impl ClusterCas {
 
     /// Issues credentials with a certificate from each active CA.
     pub fn credentials(&self, identity: Identity, now: SystemTime) -> Result<Credentials, TrustError> {
-        let (key, active) = (TlsKey::generate()?, self.lock().clone());
+        let (key, active) = (TlsKey::generate()?, self.active.lock().clone());
         let chains = active.iter().map(|ca| ca.issue(identity, &key.spki(), now));
         Credentials::from_chains(&key, &chains.collect::<Result<Vec<Chain>, _>>()?)
     }
@@ -122,10 +123,6 @@ impl ClusterCas {
             has_retired_secret: cas.len() < self.configured.len(),
             cas,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Arc<CertificateAuthority>>> {
-        self.active.lock()
     }
 }
 

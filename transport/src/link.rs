@@ -7,7 +7,7 @@
 //! which includes that queue: TCP needs several round trips to recover from a lost packet. A peer can delay
 //! its responses on purpose, so the sum is capped.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::time::Duration;
 
 /// The most that a slow link adds to a timeout.
@@ -60,14 +60,10 @@ impl State {
 }
 
 impl Link {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
-    }
-
     /// Records the duration of a TLS handshake. That is one round trip plus computation, so it is only an
     /// upper bound.
     pub(crate) fn record_handshake(&self, elapsed: Duration) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if state.lowest.is_none() {
             state.current = elapsed;
         }
@@ -77,7 +73,7 @@ impl Link {
     /// Records the last two pings of one connection. A single slow one is a pause of either process, not a
     /// queue.
     pub(crate) fn record_pings(&self, previous: Option<Duration>, latest: Duration) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.lowest = Some(state.lowest.map_or(latest, |lowest| lowest.min(latest)));
         state.current = latest.min(previous.unwrap_or(state.current));
         state.pings = state.pings.saturating_add(1);
@@ -85,35 +81,35 @@ impl Link {
 
     /// Records whether an attempt to connect timed out before the peer responded at all.
     pub(crate) fn record_connect(&self, timed_out: bool) {
-        self.lock().connect_timed_out = timed_out;
+        self.0.lock().connect_timed_out = timed_out;
     }
 
     /// Whether the peer is distant and `elapsed` is at most one round trip to it.
     pub(crate) fn is_within_round_trip(&self, elapsed: Duration) -> bool {
-        let state = self.lock();
+        let state = self.0.lock();
         state.is_distant() && state.lowest.is_some_and(|lowest| elapsed <= lowest)
     }
 
     /// Whether the peer is beyond the local network.
     pub(crate) fn is_distant(&self) -> bool {
-        self.lock().is_distant()
+        self.0.lock().is_distant()
     }
 
     /// Whether the peer looks distant after so few pings that a busy machine could be the cause. Mistaking a
     /// local peer for a distant one would delay detecting that it has frozen.
     pub(crate) fn needs_more_pings(&self) -> bool {
-        let state = self.lock();
+        let state = self.0.lock();
         state.is_distant() && state.pings < CONCLUSIVE_PINGS
     }
 
     /// Returns the time to add to a timeout for a short message.
     pub(crate) fn allowance(&self) -> Duration {
-        self.lock().allowance()
+        self.0.lock().allowance()
     }
 
     /// Returns the time to add to a timeout for a request of `bytes`.
     pub(crate) fn allowance_for(&self, bytes: usize) -> Duration {
-        let state = self.lock();
+        let state = self.0.lock();
         let round_trips = u32::try_from(bytes / BYTES_PER_ROUND_TRIP_MIN).unwrap_or(u32::MAX);
         let transfer = state.delay().saturating_mul(round_trips);
         state.allowance() + transfer.min(ALLOWANCE_MAX)
@@ -123,7 +119,7 @@ impl Link {
     /// can be measured without a connection, so the wait is longer after a timeout, unless the peer is known
     /// to be local.
     pub(crate) fn connect_timeout(&self, local: Duration) -> Duration {
-        let state = self.lock();
+        let state = self.0.lock();
         let may_be_slow = state.lowest.is_none() || state.is_distant();
         let factor = if state.connect_timed_out && may_be_slow {
             3
@@ -143,7 +139,7 @@ impl Link {
     /// The receive window of a stream. It at most doubles: a socket has no more in flight with default kernel
     /// settings.
     pub(crate) fn stream_window(&self, configured: u32) -> u32 {
-        match self.lock().lowest {
+        match self.0.lock().lowest {
             Some(lowest) if lowest >= LONG_ROUND_TRIP => configured.saturating_mul(2),
             _ => configured,
         }

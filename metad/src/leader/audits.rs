@@ -7,7 +7,7 @@
 //! The `audits` background task chooses the copies, and commits the outcomes that are queued here. None of
 //! this state is replicated, so open audits are forgotten when the leader changes.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::damage::DamagedCopy;
@@ -62,33 +62,29 @@ struct Inner {
 pub(crate) struct Audits(Mutex<Inner>);
 
 impl Audits {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock()
-    }
-
     /// Starts an audit, replacing any open audit of `vendor`.
     pub(crate) fn begin(&self, vendor: VendorId, audit: OpenAudit) {
-        self.lock().vendors.insert(vendor, Some(audit));
+        self.0.lock().vendors.insert(vendor, Some(audit));
     }
 
     /// Requests an audit of `copy` ahead of the schedule, unless one is already requested for `vendor`.
     pub(crate) fn request(&self, vendor: VendorId, copy: CopyId) {
-        self.lock().requested.entry(vendor).or_insert(copy);
+        self.0.lock().requested.entry(vendor).or_insert(copy);
     }
 
     /// Removes and returns the copy of `vendor` whose audit was requested.
     pub(crate) fn take_request(&self, vendor: VendorId) -> Option<CopyId> {
-        self.lock().requested.remove(&vendor)
+        self.0.lock().requested.remove(&vendor)
     }
 
     /// Whether `vendor` has reported to this leader.
     pub(crate) fn has_reported(&self, vendor: VendorId) -> bool {
-        self.lock().vendors.contains_key(&vendor)
+        self.0.lock().vendors.contains_key(&vendor)
     }
 
     /// Returns the open audit of `vendor`.
     pub(crate) fn open(&self, vendor: VendorId) -> Option<OpenAudit> {
-        self.lock().vendors.get(&vendor).copied().flatten()
+        self.0.lock().vendors.get(&vendor).copied().flatten()
     }
 
     /// Returns the orders to include in each heartbeat response to `vendor`.
@@ -99,7 +95,7 @@ impl Audits {
     /// Processes a vendor's audit responses. Returns true if an audit ended.
     pub(crate) fn record_responses(&self, vendor: VendorId, responses: Vec<AuditResponse>) -> bool {
         let mut any_ended = false;
-        self.lock().vendors.entry(vendor).or_insert(None);
+        self.0.lock().vendors.entry(vendor).or_insert(None);
         for response in responses {
             let open = self
                 .open(vendor)
@@ -121,7 +117,7 @@ impl Audits {
 
     /// Ends an audit of `vendor` and queues its outcome.
     pub(crate) fn end(&self, vendor: VendorId, open: &OpenAudit, outcome: AuditOutcome) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         inner.vendors.insert(vendor, None);
         inner.finished.extend(open.finish(vendor, outcome));
     }
@@ -135,7 +131,7 @@ impl Audits {
         damaged: &[DamagedCopy],
         responses: &[AuditResponse],
     ) -> Option<FinishedAudit> {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         let slot = inner.vendors.get_mut(&vendor)?;
         let open = (*slot)?;
         let is_lost = damaged.iter().find(|it| it.copy == open.order.copy)?.lost;
@@ -156,7 +152,7 @@ impl Audits {
     /// fail may still be committed, and a vendor must not fail twice for one audit. Losing an outcome is
     /// harmless.
     pub(crate) fn take_finished(&self) -> Option<FinishedAudit> {
-        self.lock().finished.pop_front()
+        self.0.lock().finished.pop_front()
     }
 }
 

@@ -9,7 +9,7 @@
 //! shrinks only the vendor that sent it. Each vendor first gets the space that it has promised to leases and
 //! reservations, and the rest is divided fairly.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
@@ -68,10 +68,6 @@ pub(crate) struct FreeSpace {
 }
 
 impl FreeSpace {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
-    }
-
     /// Records a heartbeat and returns its devices with their effective capacity and free space. A vendor
     /// that has sent no heartbeat for `dead` loses its share of a file system.
     pub(crate) fn record(
@@ -95,7 +91,7 @@ impl FreeSpace {
                 groups.entry(id).or_default().push((device, disk.available));
             }
         }
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let Inner { claims, vendors } = &mut *inner;
         let state = vendors.entry(reported.vendor).or_default();
         for id in std::mem::replace(&mut state.file_systems, groups.keys().copied().collect()) {
@@ -138,7 +134,7 @@ impl FreeSpace {
         committed: &[DeviceReport],
         (now, interval): (MonotonicTime, Duration),
     ) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let Some(state) = inner.vendors.get_mut(&vendor) else {
             return false;
         };
@@ -161,7 +157,7 @@ impl FreeSpace {
     /// Returns the vendors that could store a copy on one of the file systems that limit the devices in
     /// `disks`.
     pub(crate) fn sharing_full_file_systems(&self, disks: &DiskReport) -> BTreeSet<VendorId> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let full = disks.devices.iter().filter(|disk| disk.constrained);
         let sharers = full
             .filter_map(|disk| inner.claims.get(&disk.file_system?))
@@ -174,7 +170,7 @@ impl FreeSpace {
 
     /// Returns the figures from the last heartbeats.
     pub(crate) fn report(&self) -> SpaceReport {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let vendors = inner.vendors.iter();
         SpaceReport {
             vendors: vendors

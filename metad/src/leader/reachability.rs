@@ -13,7 +13,7 @@
 //! know why a vendor is stale or dead, so it keeps that state while the gateways report failures, until one
 //! of them has reached the vendor.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use ullage_metad_health::facts::MissingVendors;
@@ -159,13 +159,9 @@ impl Inner {
 pub(crate) struct Reachability(Mutex<Inner>);
 
 impl Reachability {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock()
-    }
-
     /// Records a heartbeat. After a gap of `gap`, earlier failures no longer count.
     pub(crate) fn heartbeat(&self, vendor: VendorId, now: MonotonicTime, gap: Duration) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         let state = inner.vendors.entry(vendor).or_default();
         state.running_until = now + gap;
         let heartbeats = &mut state.heartbeats;
@@ -175,7 +171,7 @@ impl Reachability {
 
     /// Records the report of `gateway`, and clears the verdicts on the vendors that it reached.
     pub(crate) fn report(&self, gateway: u64, report: ReachabilityReport, now: MonotonicTime) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         for vendor in &report.reached {
             if let Some(state) = inner.vendors.get_mut(vendor) {
                 state.reached = true;
@@ -198,7 +194,7 @@ impl Reachability {
 
     /// Declares the vendor unreachable if the reports justify it, and returns the verdict.
     pub(crate) fn evaluate(&self, row: &VendorRow, now: MonotonicTime) -> Option<Unreachable> {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         if let Some(verdict) = inner.verdict(row) {
             return Some(verdict.clone());
         }
@@ -213,7 +209,7 @@ impl Reachability {
     /// Returns one failure from each gateway that cannot connect to any vendor, although at least one is
     /// running.
     pub(crate) fn isolated_gateways(&self, now: MonotonicTime) -> Vec<FailedChecks> {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let reports = inner.reports.values();
         let isolated =
             reports.filter(|report| report.is_isolated() && now.since(report.received) < REPORT_TTL);
@@ -227,7 +223,7 @@ impl Reachability {
     /// Returns the gateways that have lacked connections from running outbound-only vendors for
     /// [`FAILING_FOR`].
     pub(crate) fn missing_vendors(&self, now: MonotonicTime) -> Vec<MissingVendors> {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let reports = inner.reports.iter();
         let current: Vec<_> = reports
             .filter(|(_, report)| now.since(report.received) < REPORT_TTL)
@@ -255,7 +251,7 @@ impl Reachability {
 
     /// Returns the vendor ports of the gateways that are running.
     pub(crate) fn gateway_ports(&self, now: MonotonicTime) -> GatewayPorts {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let reports = inner.reports.values();
         let current = reports.filter(|report| now.since(report.received) < REPORT_TTL);
         let addresses: BTreeSet<&String> = current.filter_map(|report| report.vendor_port.as_ref()).collect();
@@ -266,7 +262,7 @@ impl Reachability {
 
     /// Returns the vendor port of the gateway with the instance number `gateway`.
     pub(crate) fn vendor_port(&self, gateway: u64, now: MonotonicTime) -> VendorPortState {
-        match self.lock().reports.get(&gateway) {
+        match self.0.lock().reports.get(&gateway) {
             Some(report) if now.since(report.received) < REPORT_TTL => report
                 .vendor_port
                 .clone()
@@ -277,12 +273,12 @@ impl Reachability {
 
     /// Returns the verdict on the vendor, if it is unreachable.
     pub(crate) fn verdict(&self, row: &VendorRow) -> Option<Unreachable> {
-        self.lock().verdict(row).cloned()
+        self.0.lock().verdict(row).cloned()
     }
 
     /// Whether the vendor sends heartbeats, but has been neither reached nor declared unreachable in this term.
     pub(crate) fn is_unchecked(&self, row: &VendorRow, now: MonotonicTime) -> bool {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let state = inner.vendors.get(&row.vendor);
         state.is_some_and(|state| !state.reached && now < state.running_until)
             && expects_connections(row)
@@ -292,7 +288,7 @@ impl Reachability {
     /// Whether a stale or dead vendor must keep that state although it is running. `awaits_reports` is true
     /// while gateways may not have found this leader, or checked this vendor, yet.
     pub(crate) fn blocks_return(&self, row: &VendorRow, now: MonotonicTime, awaits_reports: bool) -> bool {
-        let inner = self.lock();
+        let inner = self.0.lock();
         if inner.verdict(row).is_some() {
             return true;
         }

@@ -1,7 +1,7 @@
 //! Scrub orders that vendors have not confirmed yet. A vendor saves an order before it confirms it, so the
 //! leader needs to remember one only for about one heartbeat.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_protocol::scrub::{DAMAGED_PER_ORDER, ScrubOrders, ScrubReport};
@@ -20,14 +20,10 @@ struct Vendor {
 pub(crate) struct Scrubs(Mutex<BTreeMap<VendorId, Vendor>>);
 
 impl Scrubs {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<VendorId, Vendor>> {
-        self.0.lock()
-    }
-
     /// Orders a scrub of the devices that store `copies`. The vendor ignores copies that were moved or
     /// deleted.
     pub(crate) fn damage_found(&self, vendor: VendorId, copies: impl IntoIterator<Item = CopyId>) {
-        let mut vendors = self.lock();
+        let mut vendors = self.0.lock();
         let damaged = &mut vendors.entry(vendor).or_default().orders.damaged;
         for copy in copies {
             if damaged.len() < DAMAGED_PER_ORDER && !damaged.contains(&copy) {
@@ -38,7 +34,7 @@ impl Scrubs {
 
     /// Orders a scrub of all devices, and returns a request number that the vendor has not seen yet.
     pub(crate) fn request(&self, vendor: VendorId) -> u64 {
-        let mut vendors = self.lock();
+        let mut vendors = self.0.lock();
         let state = vendors.entry(vendor).or_default();
         let accepted = state.reported.map_or(0, |(_, request)| request);
         state.orders.request = state.orders.request.max(accepted).saturating_add(1);
@@ -47,19 +43,19 @@ impl Scrubs {
 
     /// Returns [`ScrubReport::rate`] and [`ScrubReport::request`] from the vendor's last heartbeat.
     pub(crate) fn reported(&self, vendor: VendorId) -> Option<(u64, u64)> {
-        self.lock().get(&vendor)?.reported
+        self.0.lock().get(&vendor)?.reported
     }
 
     /// Whether damage was found on a device of `vendor`, and the scrub of that device has not ended.
     pub(crate) fn is_pending(&self, vendor: VendorId) -> bool {
-        let vendors = self.lock();
+        let vendors = self.0.lock();
         let state = vendors.get(&vendor);
         state.is_some_and(|state| state.is_scrubbing_damage || !state.orders.damaged.is_empty())
     }
 
     /// Drops the orders that `report` confirms, and all orders if the vendor runs no urgent scrubs.
     pub(crate) fn heartbeat(&self, vendor: VendorId, report: &ScrubReport) {
-        let mut vendors = self.lock();
+        let mut vendors = self.0.lock();
         let state = vendors.entry(vendor).or_default();
         let rate = report.rate.unwrap_or(0);
         state.reported = Some((rate, report.request));
@@ -76,7 +72,7 @@ impl Scrubs {
 
     /// Returns the orders for a heartbeat response.
     pub(crate) fn orders(&self, vendor: VendorId) -> ScrubOrders {
-        let vendors = self.lock();
+        let vendors = self.0.lock();
         let state = vendors.get(&vendor);
         state.map(|state| state.orders.clone()).unwrap_or_default()
     }

@@ -11,7 +11,7 @@
 //! This state is not replicated and is lost when the leader changes. An approval expires if the vendor does
 //! not shut down.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
@@ -71,14 +71,10 @@ pub struct ShutdownApprovals {
 }
 
 impl ShutdownApprovals {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<VendorId, ShutdownState>> {
-        self.states.lock()
-    }
-
     /// Records that `vendor` is online and not shutting down. A vendor that has just returned blocks other
     /// shutdowns for [`RECONNECT_GRACE`].
     pub fn record_online(&self, vendor: VendorId, now: MonotonicTime) {
-        let mut states = self.lock();
+        let mut states = self.states.lock();
         match states.get(&vendor) {
             Some(ShutdownState::Approved(_)) => {
                 states.insert(vendor, ShutdownState::Returned(now));
@@ -94,7 +90,7 @@ impl ShutdownApprovals {
     /// Decides whether the requesting vendor may shut down now. Concurrent requests are serialized.
     pub fn decide(&self, request: &ShutdownRequest, now: MonotonicTime) -> ShutdownApproval {
         let requester = &request.requester;
-        let mut states = self.lock();
+        let mut states = self.states.lock();
         let is_valid = |since: MonotonicTime| now.since(since) < request.approval_ttl;
         if matches!(states.get(&requester.vendor), Some(ShutdownState::Approved(since)) if is_valid(*since)) {
             return ShutdownApproval::Now;
@@ -153,7 +149,7 @@ impl ShutdownApprovals {
     /// Returns the last decision for `vendor`, if it requested a shutdown and has not returned yet.
     #[must_use]
     pub fn last_decision(&self, vendor: VendorId) -> Option<ShutdownApproval> {
-        match self.lock().get(&vendor)? {
+        match self.states.lock().get(&vendor)? {
             ShutdownState::Waiting(reason) => Some(ShutdownApproval::NotYet(reason.clone())),
             ShutdownState::Approved(_) => Some(ShutdownApproval::Now),
             ShutdownState::Returned(_) => None,

@@ -3,7 +3,7 @@
 
 use super::Target;
 use crate::link::Link;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,25 +17,22 @@ const TTL: Duration = Duration::from_secs(3600);
 pub(super) struct Links(Mutex<BTreeMap<Target, (Arc<Link>, Instant)>>);
 
 impl Links {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Target, (Arc<Link>, Instant)>> {
-        self.0.lock()
-    }
-
     /// Returns the link to `target`, or `None` for a new peer.
     pub(super) fn get(&self, target: &Target) -> Option<Arc<Link>> {
-        self.lock()
+        self.0
+            .lock()
             .get(&peer_of(target))
             .map(|(link, _)| Arc::clone(link))
     }
 
     pub(super) fn insert(&self, target: &Target, link: Arc<Link>) {
-        self.lock().insert(peer_of(target), (link, Instant::now()));
+        self.0.lock().insert(peer_of(target), (link, Instant::now()));
     }
 
     /// Returns the link to `target`, creating it for a new peer.
     pub(super) fn get_or_create(&self, target: &Target) -> Arc<Link> {
         let peer = peer_of(target);
-        let (mut links, now) = (self.lock(), Instant::now());
+        let (mut links, now) = (self.0.lock(), Instant::now());
         if !links.contains_key(&peer) {
             links.retain(|_, (link, used)| Arc::strong_count(link) > 1 || now - *used < TTL);
         }

@@ -24,7 +24,7 @@ use futures::{FutureExt, StreamExt as _};
 use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{Reason, SendStream};
 use http::Request;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -53,7 +53,7 @@ const RESET_STREAMS: usize = 1024;
 
 /// A client's connections.
 #[derive(derive_more::Debug)]
-#[debug("Pool {{ credentials: {credentials:?}, limits: {limits:?}, targets: {}, .. }}", self.targets().len())]
+#[debug("Pool {{ credentials: {credentials:?}, limits: {limits:?}, targets: {}, .. }}", self.targets.lock().len())]
 pub(super) struct Pool {
     network: Arc<dyn Network>,
     pub(super) credentials: Credentials,
@@ -115,16 +115,12 @@ impl ConnectionUsage {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, UsageState> {
-        self.state.lock()
-    }
-
     pub(super) fn streams(&self) -> u32 {
-        self.lock().streams
+        self.state.lock().streams
     }
 
     pub(super) fn ended_at(&self) -> Instant {
-        self.lock().ended_at
+        self.state.lock().ended_at
     }
 
     pub(super) async fn wait_for_stream(&self) {
@@ -142,7 +138,7 @@ pub(super) struct StreamSlot {
 
 impl StreamSlot {
     fn on(connection: &Arc<Connection>, pool: &Arc<Pool>) -> Self {
-        connection.usage.lock().streams += 1;
+        connection.usage.state.lock().streams += 1;
         connection.usage.stream_started.notify_one();
         Self {
             connection: connection.clone(),
@@ -177,7 +173,7 @@ impl StreamSlot {
             Err(error) => Err(error),
         };
         if opened.is_err() {
-            self.connection.usage.lock().closed = true;
+            self.connection.usage.state.lock().closed = true;
         }
         opened
     }
@@ -186,7 +182,7 @@ impl StreamSlot {
 impl Drop for StreamSlot {
     fn drop(&mut self) {
         {
-            let mut state = self.connection.usage.lock();
+            let mut state = self.connection.usage.state.lock();
             state.streams = state.streams.saturating_sub(1);
             state.ended_at = Instant::now();
         }
@@ -252,12 +248,12 @@ impl Pool {
     }
 
     fn find_slot(self: &Arc<Self>, target: &Target) -> SlotLookup {
-        let mut targets = self.targets();
+        let mut targets = self.targets.lock();
         let entry = targets.entry(target.clone()).or_default();
         // If this service's identity or CA has changed, it must present the new one on new connections.
         let ours = self.credentials.current();
         entry.open.retain(|connection| {
-            !connection.usage.lock().closed
+            !connection.usage.state.lock().closed
                 && connection.since.elapsed() < CONNECTION_AGE_MAX
                 && connection.presented.identity == ours.identity
                 && !ours.adds_ca_to(&connection.presented)
@@ -325,7 +321,7 @@ impl Pool {
         connected: Result<NewConnection, String>,
         is_last: bool,
     ) -> Result<(), Arc<str>> {
-        let mut targets = self.targets();
+        let mut targets = self.targets.lock();
         let entry = targets.entry(target.clone()).or_default();
         if is_last {
             entry.connecting = None;
@@ -452,7 +448,7 @@ impl Pool {
     /// Returns the lowest format level that `target` has reported on its open connections, if it has
     /// responded on any.
     pub(super) fn level(&self, target: &Target) -> Option<u32> {
-        let targets = self.targets();
+        let targets = self.targets.lock();
         let open = targets.get(target).into_iter().flat_map(|entry| &entry.open);
         open.map(|connection| connection.level.load(Relaxed))
             .filter(|level| *level > 0)
@@ -461,7 +457,7 @@ impl Pool {
 
     /// Removes a connection from the pool. Calls in flight on it continue.
     pub(super) fn retire(&self, target: &Target, usage: &Arc<ConnectionUsage>) {
-        let mut targets = self.targets();
+        let mut targets = self.targets.lock();
         if let Some(entry) = targets.get_mut(target) {
             entry
                 .open
@@ -474,15 +470,11 @@ impl Pool {
 
     /// Forces the next call to `target` to open a new connection. Calls in flight continue.
     pub(super) fn forget(&self, target: &Target) {
-        let targets = self.targets();
+        let targets = self.targets.lock();
         let open = targets.get(target).map_or(&[][..], |entry| &entry.open);
         for connection in open {
-            connection.usage.lock().closed = true;
+            connection.usage.state.lock().closed = true;
         }
-    }
-
-    fn targets(&self) -> MutexGuard<'_, HashMap<Target, TargetConnections>> {
-        self.targets.lock()
     }
 }
 

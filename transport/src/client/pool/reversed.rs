@@ -46,7 +46,7 @@ impl Client {
     /// Counts the peers that have a reversed connection on `channel`.
     #[must_use]
     pub fn count_reversed(&self, channel: u8) -> usize {
-        let targets = self.pool.targets();
+        let targets = self.pool.targets.lock();
         let reversed = targets
             .iter()
             .filter(|(target, _)| target.is_reversed() && target.channel == channel);
@@ -55,14 +55,14 @@ impl Client {
                 entry
                     .open
                     .iter()
-                    .any(|connection| !connection.usage.lock().closed)
+                    .any(|connection| !connection.usage.state.lock().closed)
             })
             .count()
     }
 
     /// Closes the connections to `target` as soon as their calls have ended.
     pub fn disconnect(&self, target: &Target) {
-        self.pool.targets().remove(target);
+        self.pool.targets.lock().remove(target);
     }
 }
 
@@ -92,10 +92,10 @@ impl Pool {
     /// Returns `None` if there is no connection, and `Some(None)` if the connection has no free stream.
     #[expect(clippy::option_option, reason = "used in one place")]
     fn find_reversed_slot(self: &Arc<Self>, target: &Target) -> Option<Option<StreamSlot>> {
-        let mut targets = self.targets();
+        let mut targets = self.targets.lock();
         let open = &mut targets.get_mut(target)?.open;
         open.retain(|connection| {
-            !connection.usage.lock().closed && connection.since.elapsed() < CONNECTION_AGE_MAX
+            !connection.usage.state.lock().closed && connection.since.elapsed() < CONNECTION_AGE_MAX
         });
         let connection = open.last()?;
         let has_free_stream = connection.usage.streams() < self.limits.streams_per_connection;
