@@ -3,7 +3,6 @@
 mod body;
 mod channel_binding;
 mod links;
-mod peeked_stream;
 mod pool;
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,6 @@
 mod reversed;
 
 use super::links::Links;
-use super::peeked_stream::PeekedStream;
 use super::watch::{ConnectionMonitor, drive};
 use super::{ClientLimits, Target};
 use crate::activity::{Activity, ObservedStream};
@@ -29,6 +28,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
@@ -416,8 +416,14 @@ impl Pool {
         let peer_cas = tls::peer_cas(stream.get_ref().1.peer_certificates());
         let binding = Binding::of(stream.get_ref().1).map_err(|error| error.to_string())?;
         // The server verifies the client certificate after the handshake has finished on this side. Its first
-        // bytes show that it accepted the connection, so wait for them before sending any call.
-        let stream = PeekedStream::wait_for_first_bytes(Unbuffered::new(stream, activity.clone())).await?;
+        // bytes show that it accepted the connection, so wait for them before sending any call. All later reads
+        // bypass a buffer of one byte.
+        let mut stream = BufReader::with_capacity(1, Unbuffered::new(stream, activity.clone()));
+        match stream.fill_buf().await {
+            Ok([]) => return Err("the server closed the connection".to_owned()),
+            Ok(_) => {}
+            Err(error) => return Err(format!("the server refused the connection: {error}")),
+        }
         let window_bytes = activity.link.stream_window(self.limits.stream_window_bytes);
         let handshake = Builder::new()
             .enable_push(false)
@@ -491,7 +497,7 @@ enum SlotLookup {
     Full,
 }
 
-type Wire = PeekedStream<Unbuffered<tokio_rustls::client::TlsStream<ReadAhead<ObservedStream<BoxStream>>>>>;
+type Wire = BufReader<Unbuffered<tokio_rustls::client::TlsStream<ReadAhead<ObservedStream<BoxStream>>>>>;
 
 /// A newly established connection.
 struct NewConnection {
