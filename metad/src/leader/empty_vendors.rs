@@ -57,11 +57,8 @@ fn is_needed_for_backup(
     vendor: VendorId,
 ) -> Result<bool, StoreError> {
     let backup = &leadership.backup;
-    let has_none = backup
-        .reports
-        .lock()
-        .get(&vendor)
-        .is_some_and(|it| it.is_present && it.stored_bytes == 0);
+    let report = backup.report(vendor);
+    let has_none = report.is_present && report.stored_bytes == 0;
     if has_none || !vendor_backup::is_holder(rows, vendor)? {
         return Ok(false);
     }

@@ -240,12 +240,7 @@ impl Metad {
             holders.push(HolderStatus {
                 vendor,
                 name: found.name,
-                bytes: leadership
-                    .backup
-                    .reports
-                    .lock()
-                    .get(&vendor)
-                    .map_or(0, |report| report.stored_bytes),
+                bytes: leadership.backup.report(vendor).stored_bytes,
                 is_current,
             });
         }

@@ -42,13 +42,7 @@ impl Task for Departures {
             {
                 continue;
             }
-            let files = context
-                .leadership
-                .backup
-                .reports
-                .lock()
-                .get(&vendor)
-                .map_or(0, |report| report.files);
+            let files = context.leadership.backup.report(vendor).files;
             if files == 0 || vendor_backup::is_holder(&rows, vendor)? {
                 self.cleanup_deadlines.remove(&vendor);
             } else if now

@@ -133,6 +133,11 @@ impl VendorBackup {
         self.state.lock()
     }
 
+    /// Returns the last report of `vendor`. Before the first one, it is not [present](BackupReport::is_present).
+    pub(crate) fn report(&self, vendor: VendorId) -> BackupReport {
+        self.reports.lock().get(&vendor).cloned().unwrap_or_default()
+    }
+
     /// Changes the state, and wakes everything that waits for a change.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let result = change(&mut self.lock());

@@ -177,22 +177,16 @@ impl Writer<'_> {
 
     /// Returns the space for a holder's history. It shrinks as chunks fill the vendor, so that old history causes no rejected write.
     fn history_budget(&self, rows: &dyn Read, vendor: VendorId, capacity: u64) -> Result<u64, StoreError> {
-        let stored = self
-            .backup
-            .reports
-            .lock()
-            .get(&vendor)
-            .filter(|it| it.is_present)
-            .map(|it| it.stored_bytes);
+        let report = self.backup.report(vendor);
         let spaces = query::spaces(rows, vendor)?;
-        let Some(stored) = stored.filter(|_| spaces.iter().any(|(_, space)| space.capacity > 0)) else {
+        if !report.is_present || spaces.iter().all(|(_, space)| space.capacity == 0) {
             return Ok(u64::MAX);
-        };
+        }
         // Leases are mostly unused, and dropped history does not come back.
         let unused = spaces
             .iter()
             .map(|(_, space)| space.free().saturating_add(space.leased));
-        let half = unused.fold(stored, u64::saturating_add) / 2;
+        let half = unused.fold(report.stored_bytes, u64::saturating_add) / 2;
         Ok(half.clamp(
             capacity / CAPACITY_PER_HISTORY_WHEN_FULL,
             capacity / CAPACITY_PER_HISTORY,
@@ -288,13 +282,7 @@ fn choose(
     for row in &vendors {
         let vendor = row.vendor;
         let plan = plans.get(&vendor).copied().unwrap_or_default();
-        let report = leadership
-            .backup
-            .reports
-            .lock()
-            .get(&vendor)
-            .cloned()
-            .unwrap_or_default();
+        let report = leadership.backup.report(vendor);
         let has_device = row
             .devices
             .iter()

@@ -137,13 +137,7 @@ impl Writer<'_> {
         offset: u64,
         device_failure: Option<String>,
     ) -> Result<(), CallError> {
-        let report = self
-            .backup
-            .reports
-            .lock()
-            .get(&vendor)
-            .cloned()
-            .unwrap_or_default();
+        let report = self.backup.report(vendor);
         let state = self.backup.lock();
         let missing = state
             .files
@@ -162,13 +156,8 @@ impl Writer<'_> {
     }
 
     async fn list_if_changed(&self, vendor: VendorId) -> Result<(), WriteError> {
-        let revision = self
-            .backup
-            .reports
-            .lock()
-            .get(&vendor)
-            .filter(|it| it.is_present)
-            .map(|it| it.revision);
+        let report = self.backup.report(vendor);
+        let revision = report.is_present.then_some(report.revision);
         let is_due = self
             .backup
             .lock()
