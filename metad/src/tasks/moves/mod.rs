@@ -35,8 +35,7 @@ use crate::error::Error;
 use crate::leader::moves::{IN_FLIGHT_MAX, Inner};
 use crate::leader::roster::Roster;
 use limits::pause_between_passes;
-use rebuild::RebuildRoute;
-use send::{MoveRoute, SendOutcome};
+use send::SendOutcome;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +45,7 @@ use ullage_model::fat::chunks;
 use ullage_model::fat::move_controls::{self, MoveControlsRow};
 use ullage_model::fat::moves::{Need, Obstacle, Vendors};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, VendorState};
+use ullage_model::fat::rows::{ChunkLocation, Health, VendorState};
 use ullage_model::fat::tolerance::may_have_shards;
 use ullage_model::ids::{LeaseId, SessionId, VendorId};
 use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, LEASE_MS, SESSION_MS};
@@ -431,7 +430,7 @@ impl MovePlanner {
                     postponed += 1;
                     continue;
                 }
-                let attempt = match inputs.need(&chunk)? {
+                let need = match inputs.need(&chunk)? {
                     Need::Nothing => continue,
                     Need::Blocked(_) if health == Health::Lost => continue,
                     Need::TrimSurplus => {
@@ -457,33 +456,10 @@ impl MovePlanner {
                         self.count_waiting(&obstacle.describe(noun));
                         continue;
                     }
-                    Need::Copy {
-                        sources,
-                        targets,
-                        reason,
-                        shard,
-                    } => {
-                        let route = MoveRoute {
-                            sources,
-                            targets,
-                            reason,
-                            instead_of: None,
-                        };
-                        self.send_or_rebuild(inputs, inner, (place, &chunk), shard, route)?
-                    }
-                    Need::Rebuild {
-                        shard,
-                        sources,
-                        targets,
-                    } => {
-                        let route = RebuildRoute {
-                            shard,
-                            sources,
-                            targets,
-                            reason: MoveReason::Repair,
-                        };
-                        self.rebuild(inputs, inner, (place, &chunk), route)?
-                    }
+                    need @ (Need::Copy { .. } | Need::Rebuild { .. }) => need,
+                };
+                let Some(attempt) = self.start_repair(inputs, inner, (place, &chunk), need)? else {
+                    continue;
                 };
                 match self.record_attempt(attempt, noun) {
                     Ok(is_busy) => busy |= is_busy,

@@ -21,22 +21,63 @@ use ullage_protocol::chunk::TokenAction;
 use ullage_protocol::rebuild::{RebuildOrder, RebuildSource};
 
 /// A missing shard, and the vendors that can take part in its rebuild.
-pub(super) struct RebuildRoute {
-    pub(super) shard: u8,
+struct RebuildRoute {
+    shard: u8,
     /// The readable copies of other shards, with their vendors.
-    pub(super) sources: Vec<(CopyId, VendorId)>,
+    sources: Vec<(CopyId, VendorId)>,
     /// The eligible targets, best first.
-    pub(super) targets: Vec<VendorId>,
-    pub(super) reason: MoveReason,
+    targets: Vec<VendorId>,
+    reason: MoveReason,
 }
 
 /// A readable shard: its number, its copy and its vendor.
 type Source = (u8, CopyId, VendorId);
 
 impl MovePlanner {
+    /// Starts the move that `need` calls for. Returns `None` if it calls for none.
+    pub(super) fn start_repair(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+        stored: (ChunkLocation, &StoredChunk),
+        need: Need,
+    ) -> Result<Option<SendOutcome>, Error> {
+        match need {
+            Need::Copy {
+                sources,
+                targets,
+                reason,
+                shard,
+            } => {
+                let route = MoveRoute {
+                    sources,
+                    targets,
+                    reason,
+                    instead_of: None,
+                };
+                self.send_or_rebuild(inputs, inner, stored, shard, route)
+                    .map(Some)
+            }
+            Need::Rebuild {
+                shard,
+                sources,
+                targets,
+            } => {
+                let route = RebuildRoute {
+                    shard,
+                    sources,
+                    targets,
+                    reason: MoveReason::Repair,
+                };
+                self.rebuild(inputs, inner, stored, route).map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// Starts the move of a copy, or of `shard`. A shard usually has one holder, which could block its own drain.
     /// If that vendor has failed its audits or a recent transfer, the shard is rebuilt from the others instead.
-    pub(super) fn send_or_rebuild(
+    fn send_or_rebuild(
         &mut self,
         inputs: &PlannerInputs<'_, impl Read>,
         inner: &mut Inner,
@@ -71,7 +112,7 @@ impl MovePlanner {
     }
 
     /// Starts a rebuild if enough sources, a target and leased space are available.
-    pub(super) fn rebuild(
+    fn rebuild(
         &mut self,
         inputs: &PlannerInputs<'_, impl Read>,
         inner: &mut Inner,

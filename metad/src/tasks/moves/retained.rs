@@ -1,7 +1,6 @@
 //! Repairs and drains retained chunks, with the transfers and the space that other chunks do not need.
 
-use super::rebuild::RebuildRoute;
-use super::send::{MoveRoute, SendOutcome};
+use super::send::SendOutcome;
 use super::{MovePlanner, PendingMoveCommand, PlanOutcome, PlannerInputs, RESCAN_INTERVAL};
 use crate::error::Error;
 use crate::leader::moves::Inner;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::moves::{self, Need};
-use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, StoredChunk};
+use ullage_model::fat::rows::{ChunkLocation, Health, StoredChunk};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::VendorId;
 use ullage_model::store::Read;
@@ -96,40 +95,14 @@ impl MovePlanner {
         if inputs.is_postponed(&as_live)? {
             return Ok(None);
         }
-        let command = match moves::next_step(inputs.rows, inputs.vendors, &as_live)? {
+        let mut need = moves::next_step(inputs.rows, inputs.vendors, &as_live)?;
+        let command = match need {
             Need::Nothing | Need::Blocked(_) => return Ok(None),
             Need::TrimSurplus => Command::RemoveSurplusCopies(vec![place]),
             Need::DropCopy { copy, vendor } => Command::DropCopy { place, copy, vendor },
-            Need::Copy {
-                sources,
-                mut targets,
-                reason,
-                shard,
-            } => {
+            Need::Copy { ref mut targets, .. } | Need::Rebuild { ref mut targets, .. } => {
                 targets.retain(|to| has_spare_space(inputs, *to));
-                let route = MoveRoute {
-                    sources,
-                    targets,
-                    reason,
-                    instead_of: None,
-                };
-                return self
-                    .send_or_rebuild(inputs, inner, (place, &chunk), shard, route)
-                    .map(Some);
-            }
-            Need::Rebuild {
-                shard,
-                sources,
-                mut targets,
-            } => {
-                targets.retain(|to| has_spare_space(inputs, *to));
-                let route = RebuildRoute {
-                    shard,
-                    sources,
-                    targets,
-                    reason: MoveReason::Repair,
-                };
-                return self.rebuild(inputs, inner, (place, &chunk), route).map(Some);
+                return self.start_repair(inputs, inner, (place, &chunk), need);
             }
         };
         self.retained.after = Some(place);
