@@ -5,6 +5,7 @@ use super::{classes, full_disks, nodes, off_site, outages};
 use crate::history::{GRACE_PERIOD, TIMEOUT};
 use crate::leader::leadership::Leadership;
 use crate::leader::machines::REPORT_TTL;
+use crate::leader::roster::gateway_sessions;
 use crate::leader::{disks, empty_vendors, layout};
 use crate::node::{DEFAULT_CLASS, Metad};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,9 +14,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_metad_health::facts::{Backup, Facts, Gateway, History, HolderLag, Leader, Repair, Seen};
 use ullage_model::fat::query::{self, VendorWithSpace};
-use ullage_model::fat::rows::{MoveReason, SessionState};
+use ullage_model::fat::rows::MoveReason;
 use ullage_model::fat::{cluster_ca, restore};
-use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::condition::Condition;
 use ullage_protocol::machine::DiskState;
@@ -150,8 +150,7 @@ fn repair(metad: &Metad, leadership: &Leadership, rows: &dyn Read) -> Result<Rep
 /// The upper half of a gateway's instance number is stored in its data directory, so a clone has the same. A rebooted gateway shares
 /// it with its earlier session too, but never renews that session again.
 fn gateways(leadership: &Leadership, rows: &dyn Read) -> Result<Vec<Gateway>, StoreError> {
-    let (mut sessions, now) = (query::sessions(rows)?, query::cluster_time(rows)?);
-    sessions.retain(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE);
+    let (mut sessions, now) = (gateway_sessions(rows)?, query::cluster_time(rows)?);
     sessions.sort_by_key(|row| (row.instance >> 32, row.session));
     let known = leadership.health.superseded_sessions.lock().clone();
     let (mut gateways, mut superseded) = (Vec::new(), BTreeMap::new());

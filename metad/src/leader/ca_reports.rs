@@ -1,15 +1,15 @@
 //! The CAs that each service has reported to this leader. A service without a report counts as not ready for a rotation, so a
 //! change of leader delays the retirement of a secret but never allows it too early.
 
+use super::roster::gateway_sessions;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::cluster_ca::{CaRow, Fingerprint};
 use ullage_model::fat::query::{self, VendorWithSpace};
-use ullage_model::fat::rows::{SessionState, VendorState};
+use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
-use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::cluster_ca::{
     CaReport, CaUsage, REPORT_INTERVAL_MS, RotationStatus, ServiceKind, ServiceStatus,
@@ -86,14 +86,9 @@ impl CaReports {
         for (node, address) in members {
             services.push(holder(ServiceKind::Metad, Identity::Metad(node), address));
         }
-        for session in query::sessions(rows)? {
-            if session.state == SessionState::Live && session.instance != MOVER_INSTANCE {
-                services.push(holder(
-                    ServiceKind::Gateway,
-                    Identity::Gateway(session.instance),
-                    session.gateway,
-                ));
-            }
+        for session in gateway_sessions(rows)? {
+            let identity = Identity::Gateway(session.instance);
+            services.push(holder(ServiceKind::Gateway, identity, session.gateway));
         }
         let reports = self.vendors.lock();
         let admitted = vendors

@@ -11,6 +11,7 @@ use super::pacing;
 use super::reclaim::ReclaimRequests;
 use super::restore_check::RestoreStage;
 use super::roster::Roster;
+use super::roster::gateway_sessions;
 use super::service_levels::ServiceLevels;
 use super::soft_state::SoftState;
 use super::witnesses::Witnesses;
@@ -21,9 +22,9 @@ use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::command::Command;
 use ullage_model::fat::choice::VendorLoad;
 use ullage_model::fat::query::{self, DeletionPermit};
-use ullage_model::fat::rows::{AuditOutcome, SessionRow, SessionState, VendorRow, VendorState};
+use ullage_model::fat::rows::{AuditOutcome, VendorRow, VendorState};
 use ullage_model::ids::{SessionId, VendorId};
-use ullage_model::limits::{MOVER_INSTANCE, READER_MS};
+use ullage_model::limits::READER_MS;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficState;
 
@@ -172,12 +173,9 @@ impl Leadership {
         rows: &impl Read,
         now: ClusterTime,
     ) -> Result<DeletionPermit, StoreError> {
-        let sessions = query::sessions(rows)?;
         // The mover's session is ignored: copies being moved are read by vendors, which report a missing copy
         // themselves.
-        let reads = |row: &&SessionRow| row.state == SessionState::Live && row.instance != MOVER_INSTANCE;
-        let live = sessions.iter().filter(reads);
-        let live: BTreeSet<SessionId> = live.map(|row| row.session).collect();
+        let live: BTreeSet<SessionId> = gateway_sessions(rows)?.iter().map(|row| row.session).collect();
         Ok(DeletionPermit {
             below_index: self.soft.safe_index(&live),
             released_before: ClusterTime(now.0.saturating_sub(READER_MS)),

@@ -10,7 +10,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::lost_after::{self, Timeouts};
 use ullage_model::fat::moves::Vendors;
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{SessionState, VendorState};
+use ullage_model::fat::rows::{SessionRow, SessionState, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::{MOVER_INSTANCE, SMALL_CLUSTER_VENDORS};
 use ullage_model::store::{Read, StoreError};
@@ -106,10 +106,15 @@ impl Roster {
     }
 }
 
+/// Returns the live sessions, except the one under which the leader moves copies.
+pub(crate) fn gateway_sessions(rows: &dyn Read) -> Result<Vec<SessionRow>, StoreError> {
+    let mut sessions = query::sessions(rows)?;
+    sessions.retain(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE);
+    Ok(sessions)
+}
+
 /// Whether any gateway checks which vendors it can connect to.
 pub(crate) fn has_reporting_gateways(rows: &impl Read) -> Result<bool, StoreError> {
-    let mut sessions = query::sessions(rows)?.into_iter();
     // Instance 0 is a gateway in this process, whose vendors need no network.
-    let is_remote = |instance| instance != 0 && instance != MOVER_INSTANCE;
-    Ok(sessions.any(|row| row.state == SessionState::Live && is_remote(row.instance)))
+    Ok(gateway_sessions(rows)?.iter().any(|row| row.instance != 0))
 }

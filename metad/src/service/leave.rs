@@ -2,16 +2,16 @@
 
 use crate::leader::empty_vendors::{is_dispensable, is_return_needed_for_writes};
 use crate::leader::leadership::Leadership;
+use crate::leader::roster::gateway_sessions;
 use crate::leader::shutdown_approval::{Neighbour, ShutdownRequest};
 use crate::node::Metad;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use ullage_model::fat::query::VendorWithSpace;
-use ullage_model::fat::rows::{ClassRow, SessionState, VendorRow, VendorState};
+use ullage_model::fat::rows::{ClassRow, VendorRow, VendorState};
 use ullage_model::fat::tolerance::{self, Tolerance};
 use ullage_model::fat::{placement, query};
 use ullage_model::ids::VendorId;
-use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::repair::ShutdownApproval;
@@ -104,14 +104,13 @@ impl Metad {
                 || (chunks.degraded > 0 && !lacks_only_own)
                 || query::placement_scan(&rows)?.is_some()
                 || is_scanning_vendor(&rows)?);
-        let mut sessions = query::sessions(&rows)?.into_iter();
+
         Ok(ShutdownRequest {
             requester: neighbour(row),
             others,
             siblings,
             is_machine_needed,
-            has_gateways: sessions
-                .any(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE),
+            has_gateways: !gateway_sessions(&rows)?.is_empty(),
             last_copies: chunks.last,
             approval_ttl: Duration::from_millis(self.config().dead_ms),
         })

@@ -4,13 +4,13 @@
 use super::gateway_calls::invalid;
 use super::unavailable;
 use crate::error::Error;
+use crate::leader::roster::gateway_sessions;
 use crate::node::{EnrolmentIssuer, Metad};
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::cluster_ca::{self, CaRow};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{MemberRow, SessionState};
-use ullage_model::limits::MOVER_INSTANCE;
+use ullage_model::fat::rows::MemberRow;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::typed::command;
@@ -45,8 +45,7 @@ impl Metad {
             metad: self.addresses()?,
             secret,
         };
-        let mut sessions = query::sessions(&**self.stale())?;
-        sessions.retain(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE);
+        let sessions = gateway_sessions(&**self.stale())?;
         let now = self.clock().now();
         let gateways = sessions.into_iter().map(|row| GatewayPort {
             port: leadership.soft.reachability.vendor_port(row.instance, now),

@@ -1,10 +1,8 @@
 //! Relays request records from the gateways to operators. See [`ullage_protocol::trace`].
 
 use super::gateway_calls::invalid;
+use crate::leader::roster::gateway_sessions;
 use crate::node::Metad;
-use ullage_model::fat::query;
-use ullage_model::fat::rows::SessionState;
-use ullage_model::limits::MOVER_INSTANCE;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::trace::{
     OpenTraces, TRACE_TTL_MS, TRACES_MAX, TraceReport, TraceRequest, TraceResponse,
@@ -27,12 +25,8 @@ impl Metad {
     /// Fails if this node is not the leader, or if too many traces are open.
     pub async fn read_trace(&self, request: TraceRequest) -> Result<TraceResponse, MetadError> {
         let leadership = self.leading().await?;
-        let sessions = query::sessions(&**self.stale())?;
-        let gateways = sessions
-            .into_iter()
-            .filter(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE)
-            .map(|row| (row.instance, row.gateway))
-            .collect();
+        let sessions = gateway_sessions(&**self.stale())?.into_iter();
+        let gateways = sessions.map(|row| (row.instance, row.gateway)).collect();
         let response = leadership
             .soft
             .traces
