@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 pub(crate) struct TaskState {
     /// The number of commands that the task has proposed since this node started.
     pub(crate) steps: u64,
-    /// The number of rounds that ended with an error and were retried.
-    pub(crate) failures: u64,
+
     /// Whether the task had more work than fitted into its last round.
     pub(crate) busy: bool,
 }

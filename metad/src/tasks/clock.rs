@@ -55,7 +55,7 @@ pub(crate) async fn run(metad: Arc<Metad>) {
         interval.tick().await;
         if let Err(error) = Box::pin(clock.step(&metad)).await {
             clock.needs_tick = true;
-            super::report_failure(&metad, NAME, &error);
+            super::report_failure(NAME, &error);
         }
         if metad.activity().is_idle() {
             let next = ticks.next_multiple(interval.period());

@@ -214,18 +214,17 @@ async fn run_task(context: &TaskContext<'_>, name: &'static str, task: &mut dyn 
                 context.metad.wake();
             }
         }
-        Err(error) => report_failure(context.metad, name, &error),
+        Err(error) => report_failure(name, &error),
     }
 }
 
-fn report_failure(metad: &Metad, name: &'static str, error: &Error) {
+fn report_failure(name: &'static str, error: &Error) {
     match error {
         // Another node is the leader, or is about to be.
         Error::NotLeader { .. } | Error::LeaderNotReady => {
             tracing::debug!(task = name, %error, "background task stopped because the leader is changing");
         }
         _ => {
-            metad.task_states.change(name, |state| state.failures += 1);
             tracing::warn!(task = name, %error, "background task failed; retrying in the next round");
         }
     }
