@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::cluster_ca::{CaRow, Fingerprint};
-use ullage_model::fat::query::{self, VendorWithSpace};
+use ullage_model::fat::query::VendorWithSpace;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};

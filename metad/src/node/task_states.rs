@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 pub(crate) struct TaskState {
     /// The number of commands that the task has proposed since this node started.
     pub(crate) steps: u64,
-
     /// Whether the task had more work than fitted into its last round.
     pub(crate) busy: bool,
 }

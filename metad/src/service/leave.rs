@@ -104,7 +104,6 @@ impl Metad {
                 || (chunks.degraded > 0 && !lacks_only_own)
                 || query::placement_scan(&rows)?.is_some()
                 || is_scanning_vendor(&rows)?);
-
         Ok(ShutdownRequest {
             requester: neighbour(row),
             others,
