@@ -146,8 +146,7 @@ impl Metad {
 
     /// Returns the evidence of a newer backup than the restored one, until the operator ends the quarantine.
     pub(crate) fn newer_backup(&self) -> Result<Option<NewerBackup>, StoreError> {
-        let state = self.stale();
-        let is_open = query::quarantine_ends(&**state)? < query::incarnation(&**state)?.epoch;
+        let is_open = query::is_quarantining(&**self.stale())?;
         Ok(self.vendor_backups.newer.lock().clone().filter(|_| is_open))
     }
 }

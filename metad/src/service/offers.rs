@@ -72,7 +72,7 @@ impl Metad {
 
 /// Returns the name of a vendor whose copies still count although it has not confirmed them since the restore.
 fn unchecked_vendor(rows: &impl Read, leadership: &Leadership) -> Result<Option<String>, StoreError> {
-    if query::quarantine_ends(rows)? >= query::incarnation(rows)?.epoch {
+    if !query::is_quarantining(rows)? {
         return Ok(None);
     }
     for (row, spaces) in query::vendors(rows, query::Kinds::All)? {
