@@ -1,15 +1,16 @@
 //! Handles cluster membership: inviting and enrolling vendors, and listing, changing and publishing metadata
 //! nodes.
 
+use super::gateway_calls::invalid;
 use super::unavailable;
 use crate::error::Error;
+use crate::leader::roster::gateway_sessions;
 use crate::node::{EnrolmentIssuer, Metad};
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::cluster_ca::{self, CaRow};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{MemberRow, SessionState};
-use ullage_model::limits::MOVER_INSTANCE;
+use ullage_model::fat::rows::MemberRow;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::typed::command;
@@ -17,6 +18,7 @@ use ullage_protocol::ed25519::verify_strict;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, GatewayPort, InviteReply, InviteRequest, JoinToken};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
+use ullage_protocol::restore::PREVIEW_REASON;
 use ullage_protocol::upgrade::OlderServices;
 use ullage_transport::identity::{Identity, Peer};
 
@@ -43,8 +45,7 @@ impl Metad {
             metad: self.addresses()?,
             secret,
         };
-        let mut sessions = query::sessions(&**self.stale())?;
-        sessions.retain(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE);
+        let sessions = gateway_sessions(&**self.stale())?;
         let now = self.clock().now();
         let gateways = sessions.into_iter().map(|row| GatewayPort {
             port: leadership.soft.reachability.vendor_port(row.instance, now),
@@ -71,9 +72,9 @@ impl Metad {
         if signed.any(|signed| verify_strict(&request.register.public_key, &signed, &request.signature)) {
             return Ok(());
         }
-        Err(MetadError::Refused(Rejection::Invalid(
-            "the enrolment request is not signed by the key that it names".to_owned(),
-        )))
+        Err(invalid(
+            "the enrolment request is not signed by the key that it names",
+        ))
     }
 
     /// Registers a vendor that is invited or already registered, and issues its certificate.
@@ -122,9 +123,7 @@ impl Metad {
         let cas = row.in_use().filter_map(|ca| issuing.ca.get(ca));
         let chains: Result<Vec<_>, _> = cas.map(|ca| ca.issue(identity, &tls_key, now)).collect();
         // The TLS key is invalid. The vendor stays registered and may retry with another key.
-        let mut chains = chains
-            .map_err(|error| MetadError::Refused(Rejection::Invalid(error.to_string())))?
-            .into_iter();
+        let mut chains = chains.map_err(|error| invalid(&error.to_string()))?.into_iter();
         let chain = chains.next().ok_or_else(lacks_secret)?;
         tracing::info!(vendor = %registered.vendor, name, "vendor enrolled");
         Ok(EnrolReply {
@@ -157,6 +156,9 @@ impl Metad {
     pub async fn members(&self, request: MembersRequest) -> Result<MembersReply, MetadError> {
         let mut reply = if request == MembersRequest::List {
             self.members_with_confirmed_leader().await
+        } else if self.is_preview() {
+            // A new member would durably join a group that is about to be thrown away.
+            return Err(unavailable(PREVIEW_REASON));
         } else {
             self.leading().await?;
             tracing::info!(?request, "membership change requested");
@@ -167,9 +169,7 @@ impl Metad {
                 .change_members(request, MEMBERSHIP_CHANGE_TIMEOUT)
                 .await;
             changed.map_err(|error| match error {
-                Error::Members { .. } | Error::Peer { .. } => {
-                    MetadError::Refused(Rejection::Invalid(error.to_string()))
-                }
+                Error::Members { .. } | Error::Peer { .. } => invalid(&error.to_string()),
                 error => error.into(),
             })?
         };
@@ -209,16 +209,15 @@ impl Metad {
         command: Command,
     ) -> Result<EmptyMessage, MetadError> {
         self.leading().await?;
-        let rejected = |message: &str| Err(MetadError::Refused(Rejection::Invalid(message.to_owned())));
         let described = match &command {
             Command::SetMember { node, .. } | Command::SetMemberRow(MemberRow { node, .. }) => Some(*node),
             _ => None,
         };
         if described != Some(node) {
-            return rejected("a metadata node may publish only its own member row");
+            return Err(invalid("a metadata node may publish only its own member row"));
         }
         if !self.group.status().members.contains_key(&node) {
-            return rejected("the calling node is not a member of the cluster");
+            return Err(invalid("the calling node is not a member of the cluster"));
         }
         match self.propose(&command).await? {
             Reply::Done => Ok(EmptyMessage),
@@ -231,8 +230,5 @@ impl Metad {
 }
 
 pub(super) fn enrolment_unsupported() -> MetadError {
-    MetadError::Refused(Rejection::Invalid(
-        "this is a standalone store, whose vendors run in the same process; other vendors cannot join"
-            .to_owned(),
-    ))
+    invalid("this is a standalone store, whose vendors run in the same process; other vendors cannot join")
 }
