@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_protocol::restore::PreviewAccess;
 use ullage_protocol::vendor_backup::{
     BackupLeader, BackupPoll, BackupPollReply, FinishedOrder, KEY_PROOF_CONTEXT,
 };
@@ -69,8 +70,12 @@ impl Backups {
         self.store.file_count() > 0 || self.following.borrow().should_poll
     }
 
-    fn has_lost_leader(&self) -> bool {
+    /// A vendor whose leader responds belongs to that leader's gateways. Another cluster with the same secret uses the same IDs for
+    /// other vendors and copies.
+    fn may_serve(&self, preview: &PreviewAccess) -> bool {
+        let identity = self.membership.identity().ok();
         self.following.borrow().is_overdue_by(HOLDER_PROBE_INTERVAL)
+            && identity.is_none_or(|(cluster, _)| cluster == preview.cluster)
     }
 
     fn probe_interval(&self) -> Duration {
@@ -119,8 +124,7 @@ impl Backups {
                     finished = Some(FinishedOrder { id, result });
                 }
                 Ok(BackupPollReply::Idle) => {}
-                // A vendor whose leader responds belongs to that leader's gateways.
-                Ok(BackupPollReply::Preview(access)) if self.has_lost_leader() => {
+                Ok(BackupPollReply::Preview(access)) if self.may_serve(&access) => {
                     self.membership.set_preview(vendor, &access);
                     let chosen = self.config.cluster_address.as_deref();
                     self.peers

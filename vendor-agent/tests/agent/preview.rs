@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::ids::{Digest, LeaseId, VendorId};
+use ullage_model::ids::{ClusterId, Digest, LeaseId, VendorId};
 use ullage_protocol::chunk::{
     AccessToken, AccessTokenBody, ChunkRejection, HopReport, ReadRequest, TokenAction,
 };
@@ -33,6 +33,29 @@ fn access(key: &SigningKey) -> PreviewAccess {
         metad: Vec::new(),
         gateways: GatewayPorts::default(),
     }
+}
+
+/// Replaces the leader with a preview, and waits until the agent has handled its response.
+async fn start_preview(metad: &FakeMetad, access: PreviewAccess) {
+    let polls = metad.with(|state| {
+        state.unavailable = true;
+        state.preview = Some(access);
+        state.backup_polls
+    });
+    metad
+        .until("the agent has polled the preview twice", |state| {
+            state.backup_polls >= polls + 2
+        })
+        .await;
+}
+
+fn read_token(cluster: ClusterId, key: &SigningKey) -> AccessToken {
+    let body = AccessTokenBody {
+        cluster,
+        action: TokenAction::Read,
+        ..write_token_body(VendorId(1), LeaseId(1))
+    };
+    sign_token(&body, key)
 }
 
 async fn read(agent: &Agent, access_token: AccessToken) -> Result<Vec<u8>, ChunkRejection> {
@@ -89,16 +112,7 @@ async fn serves_only_the_reads_of_a_preview_until_the_original_returns() {
         ..write.clone()
     };
     let token = sign_token(&body, &key);
-    let polls = metad.with(|state| {
-        state.unavailable = true;
-        state.preview = Some(access(&key));
-        state.backup_polls
-    });
-    metad
-        .until("the agent has the access", |state| {
-            state.backup_polls >= polls + 2
-        })
-        .await;
+    start_preview(&metad, access(&key)).await;
     assert_eq!(
         read(agent, token.clone()).await.unwrap(),
         generate_chunk(PLAINTEXT, 1001)
@@ -131,6 +145,28 @@ async fn serves_only_the_reads_of_a_preview_until_the_original_returns() {
     running.stop().await;
     let totals = DownloadTotals::read(&dir.path().join("agent")).unwrap();
     assert_eq!(totals, DownloadTotals::default());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejects_the_preview_of_another_cluster() {
+    let dir = TempDir::new().unwrap();
+    let metad = FakeMetad::new(1);
+    let running = support::start(dir.path(), 1, &metad).await;
+    put_ok(&running.agent, copy(1, 1), PLAINTEXT, 1).await;
+
+    let key = SigningKey::from_seed(&[4; 32]);
+    let cluster = ClusterId(CLUSTER.0 + 1);
+    start_preview(
+        &metad,
+        PreviewAccess {
+            cluster,
+            ..access(&key)
+        },
+    )
+    .await;
+    let result = read(&running.agent, read_token(cluster, &key)).await;
+    assert!(matches!(result, Err(ChunkRejection::AccessToken(_))));
+    running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
