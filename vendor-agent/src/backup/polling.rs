@@ -103,6 +103,7 @@ impl Backups {
 
     async fn poll_node(&self, node: String, sessions: &Sessions) {
         let mut finished = None;
+        let mut is_preview = false;
         while let Some(vendor) = self.membership.vendor().or(self.certified_vendor) {
             let poll = BackupPoll {
                 vendor,
@@ -120,11 +121,16 @@ impl Backups {
                     if !claim(sessions, &node, LastOrder { id, leader }) {
                         break;
                     }
+                    // A preview sends no access for as long as it has orders.
+                    if is_preview {
+                        self.membership.renew_preview();
+                    }
                     let result = self.execute(leader, order).await;
                     finished = Some(FinishedOrder { id, result });
                 }
                 Ok(BackupPollReply::Idle) => {}
                 Ok(BackupPollReply::Preview(access)) if self.may_serve(&access) => {
+                    is_preview = true;
                     self.membership.set_preview(vendor, &access);
                     let chosen = self.config.cluster_address.as_deref();
                     self.peers

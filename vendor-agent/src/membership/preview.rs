@@ -20,6 +20,7 @@ pub(crate) struct Preview {
     pub(crate) issuer: PublicKey,
     cluster_time: ClusterTime,
     received: Instant,
+    renewed: Instant,
 }
 
 impl Preview {
@@ -33,7 +34,7 @@ impl Membership {
     /// Returns the preview whose reads the vendor currently serves.
     pub(crate) fn preview(&self) -> Option<Preview> {
         let preview = (*self.preview.lock())?;
-        let is_valid = preview.received.elapsed() < PreviewAccess::TTL;
+        let is_valid = preview.renewed.elapsed() < PreviewAccess::TTL;
         (is_valid && !self.stopping.load(Ordering::Acquire)).then_some(preview)
     }
 
@@ -47,7 +48,14 @@ impl Membership {
             issuer: access.issuer,
             cluster_time: access.cluster_time,
             received: Instant::now(),
+            renewed: Instant::now(),
         });
+    }
+
+    pub(crate) fn renew_preview(&self) {
+        if let Some(preview) = self.preview.lock().as_mut() {
+            preview.renewed = Instant::now();
+        }
     }
 
     pub(crate) fn end_preview(&self) {

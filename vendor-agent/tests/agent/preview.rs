@@ -10,6 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use std::collections::BTreeMap;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use ullage_model::cluster_time::ClusterTime;
@@ -20,6 +21,7 @@ use ullage_protocol::chunk::{
 use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::outbound::GatewayPorts;
 use ullage_protocol::restore::PreviewAccess;
+use ullage_protocol::vendor_backup::{BackupOrder, BackupPollReply};
 use ullage_vendor_agent::{Agent, Config, DownloadTotals};
 
 /// One frame.
@@ -166,6 +168,39 @@ async fn rejects_the_preview_of_another_cluster() {
     .await;
     let result = read(&running.agent, read_token(cluster, &key)).await;
     assert!(matches!(result, Err(ChunkRejection::AccessToken(_))));
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keeps_serving_a_preview_that_sends_only_orders() {
+    let dir = TempDir::new().unwrap();
+    let metad = FakeMetad::new(1);
+    let running = support::start(dir.path(), 1, &metad).await;
+    put_ok(&running.agent, copy(1, 1), PLAINTEXT, 1).await;
+    let key = SigningKey::from_seed(&[4; 32]);
+    start_preview(&metad, access(&key)).await;
+
+    metad.with(|state| {
+        state.preview = None;
+        state.backup.should_poll = true;
+    });
+    let mut first_outcome: Option<Instant> = None;
+    while first_outcome.is_none_or(|at| at.elapsed() <= PreviewAccess::TTL) {
+        metad.with(|state| {
+            state.backup_result = None;
+            state.backup_order = Some(BackupPollReply::Order {
+                id: state.backup_polls,
+                leader: None,
+                order: BackupOrder::FindCopies(Vec::new()),
+            });
+        });
+        metad
+            .until("the order has an outcome", |state| state.backup_result.is_some())
+            .await;
+        first_outcome.get_or_insert_with(Instant::now);
+    }
+    let bytes = read(&running.agent, read_token(CLUSTER, &key)).await;
+    assert_eq!(bytes.unwrap(), generate_chunk(PLAINTEXT, 1001));
     running.stop().await;
 }
 
