@@ -114,6 +114,13 @@ pub(crate) fn open_devices(
         let taken: Vec<DeviceId> = identified.iter().map(IdentifiedDevice::id).collect();
         identified.push(identify(vendor, config, found, data_dir, &taken)?);
     }
+    // A preview recovers the vendor from the devices that are mounted. A new device could take the id of one that is not.
+    if let Some(new) = identified.iter().find(|device| device.is_new)
+        && data_dir.identity()?.is_none()
+        && data_dir.credentials()?.is_some()
+    {
+        return Err(key_copy::missing_device(&new.config.path));
+    }
     // New devices are created in order, so that two paths to one directory cannot both succeed.
     let opened: Result<Vec<DeviceToStart>, AgentError> = match identified.iter().any(|device| device.is_new) {
         true => identified.into_iter().map(|device| device.open(mounts)).collect(),

@@ -22,7 +22,7 @@ use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::outbound::GatewayPorts;
 use ullage_protocol::restore::PreviewAccess;
 use ullage_protocol::vendor_backup::{BackupOrder, BackupPollReply};
-use ullage_vendor_agent::{Agent, Config, DownloadTotals};
+use ullage_vendor_agent::{Agent, Config, DeviceConfig, DownloadTotals};
 
 /// One frame.
 const PLAINTEXT: u64 = 20_000;
@@ -254,4 +254,34 @@ async fn read_only_disk_serves_a_preview_without_registering_or_changing_a_file(
     assert!(sentinel.exists());
     check_copy(accepted.service.agent(), copy(1, 1), PLAINTEXT).await;
     accepted.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn start_after_a_preview_creates_no_device_in_place_of_an_unmounted_one() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
+    let mut config = cluster.config_with_token("v1");
+    let second = dir.path().join("second");
+    config.device.push(DeviceConfig {
+        path: second.clone(),
+        ..config.device[0].clone()
+    });
+    cluster.start(config.clone()).await.shutdown().await;
+    config.data = dir.path().join("replaced");
+    let unmounted = dir.path().join("unmounted");
+    std::fs::rename(&second, &unmounted).unwrap();
+
+    let read_only = Config {
+        is_read_only: true,
+        metad: cluster.registry.metad_addresses(),
+        device: config.device[..1].to_vec(),
+        ..config.clone()
+    };
+    Cluster::try_start(read_only).await.unwrap().shutdown().await;
+    let error = Cluster::try_start(config.clone()).await.err().unwrap();
+    assert!(error.to_string().contains("mount it"), "{error}");
+    assert!(!second.exists());
+
+    std::fs::rename(&unmounted, &second).unwrap();
+    cluster.start(config).await.shutdown().await;
 }

@@ -195,17 +195,16 @@ pub(crate) fn recover_identity<'a>(
         ));
     }
     if let Some(empty) = empty {
-        return Err(foreign(
-            empty,
-            format!(
-                "it contains no device, but {} belongs to a vendor whose data directory was lost; if \
-                 this path is not mounted, mount it, or else remove it from the settings until the \
-                 vendor has been recovered",
-                device.display()
-            ),
-        ));
+        return Err(missing_device(empty));
     }
     identity(device, &copy).map(Some)
+}
+
+/// Returns the error for a `path` without a device, while the vendor is being recovered from its other devices.
+pub(crate) fn missing_device(path: &Path) -> AgentError {
+    let reason = "it contains no device, but the other devices belong to a vendor whose data directory was lost; if \
+        this path is not mounted, mount it, or else remove it from the settings until the vendor has been recovered";
+    foreign(path, reason.to_owned())
 }
 
 /// Returns the key copy on the device at `path`, if it has one. Fails if the key does not match the device's
