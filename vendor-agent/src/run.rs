@@ -170,44 +170,34 @@ impl Service {
                 Arc::clone(&agent.storage),
                 Arc::clone(&wall),
             );
-            running.spawn("certificate extension", run_until(stop.clone(), extending));
+            let spawn = |name: &str, work: BoxFuture<'static, ()>| {
+                running.spawn(name, run_until(stop.clone(), work));
+            };
+            spawn("certificate extension", extending.boxed());
             if !agent.config.is_read_only {
                 let known = rejoin_when_unknown(
-                    Arc::downgrade(&agent.membership),
+                    Arc::clone(&agent.membership),
                     enrolled.enroller.clone(),
                     enrolled.credentials.clone(),
                 );
                 let renewing = renew_certificate_forever(
                     enrolled.credentials,
                     enrolled.enroller,
-                    Arc::downgrade(&agent.storage),
+                    Arc::clone(&agent.storage),
                     wall,
                     stop.clone(),
                 );
                 running.spawn("certificate renewal", renewing);
-                running.spawn("CA rotation", run_until(stop.clone(), enrolled.ca_follower.run()));
-                running.spawn("readmission", run_until(stop.clone(), known));
+                spawn("CA rotation", enrolled.ca_follower.run().boxed());
+                spawn("readmission", known.boxed());
                 if let Some(new_devices) = new_devices {
-                    running.spawn(
-                        "device settings",
-                        run_until(
-                            stop.clone(),
-                            apply_device_settings(Arc::clone(&agent), new_devices),
-                        ),
-                    );
+                    let applying = apply_device_settings(Arc::clone(&agent), new_devices);
+                    spawn("device settings", applying.boxed());
                 }
-                running.spawn(
-                    "metadata addresses",
-                    run_until(
-                        stop.clone(),
-                        persist_metad_addresses(Arc::clone(&agent.membership)),
-                    ),
-                );
+                let saving = persist_metad_addresses(Arc::clone(&agent.membership));
+                spawn("metadata addresses", saving.boxed());
                 if agent.storage.workers == Workers::Threads {
-                    running.spawn(
-                        "listing socket",
-                        run_until(stop.clone(), serve_listing_socket(Arc::clone(&agent))),
-                    );
+                    spawn("listing socket", serve_listing_socket(Arc::clone(&agent)).boxed());
                 }
             }
             let (failed, errors) = mpsc::unbounded_channel();

@@ -7,8 +7,8 @@ use crate::error::AgentError;
 use crate::membership::enrol::{Enroller, EnrolmentResult};
 use crate::storage::Storage;
 use std::error::Error;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 use ullage_model::ids::VendorId;
 use ullage_transport::credentials::Credentials;
@@ -18,7 +18,7 @@ use ullage_transport::credentials::Credentials;
 pub(crate) struct RegistrationStatus {
     unknown: AtomicBool,
     /// Notified by every heartbeat response that reports the vendor as unknown.
-    reported_unknown: Arc<Notify>,
+    reported_unknown: Notify,
 }
 
 impl RegistrationStatus {
@@ -46,22 +46,13 @@ impl RegistrationStatus {
 /// Rejoins the cluster whenever the metadata service reports the vendor as unknown. `enroller` presents the
 /// vendor's certificate, and `credentials` are replaced with the newly issued ones.
 pub(crate) async fn rejoin_when_unknown(
-    membership: Weak<Membership>,
+    membership: Arc<Membership>,
     enroller: Enroller,
     credentials: Credentials,
 ) {
     let mut last_error = None;
     loop {
-        let Some(notify) = membership
-            .upgrade()
-            .map(|membership| Arc::clone(&membership.registration.reported_unknown))
-        else {
-            return;
-        };
-        notify.notified().await;
-        let Some(membership) = membership.upgrade() else {
-            return;
-        };
+        membership.registration.reported_unknown.notified().await;
         match rejoin(&membership, enroller.clone(), credentials.clone()).await {
             Ok(enrolled) => {
                 last_error = None;

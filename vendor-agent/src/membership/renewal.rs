@@ -4,7 +4,7 @@ use super::Membership;
 use super::enrol::Enroller;
 use crate::storage::Storage;
 use futures::FutureExt as _;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use ullage_transport::credentials::{Credentials, RenewalResult, WallClock, keep_renewed};
@@ -17,15 +17,14 @@ const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) async fn renew_certificate_forever(
     credentials: Credentials,
     enroller: Enroller,
-    storage: Weak<Storage>,
+    storage: Arc<Storage>,
     wall: WallClock,
     stop: CancellationToken,
 ) {
     let running = credentials.clone();
     let renew = move || {
-        let (enroller, storage, running) = (enroller.clone(), storage.upgrade(), running.clone());
+        let (enroller, storage, running) = (enroller.clone(), Arc::clone(&storage), running.clone());
         async move {
-            let storage = storage.ok_or("the agent has shut down")?;
             let devices = storage.device_reports().await?;
             let (stored, renewed) = (enroller.enrol(None, devices).await?.stored, running.clone());
             storage
