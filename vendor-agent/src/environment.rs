@@ -229,6 +229,19 @@ pub type HopReports = BoxStream<'static, HopReport>;
 /// The stored bytes of a copy that is being read.
 pub type StoredBytes = BoxStream<'static, Result<Bytes, ChunkRejection>>;
 
+/// Returns the reports for a chunk that `vendor` has not accepted.
+pub(crate) fn rejected_by(vendor: VendorId, refusal: ChunkRejection) -> HopReports {
+    Box::pin(futures::stream::iter([failed_hop(vendor, refusal)]))
+}
+
+pub(crate) fn failed_hop(vendor: VendorId, refusal: ChunkRejection) -> HopReport {
+    HopReport::Failed {
+        vendor,
+        from: None,
+        refusal,
+    }
+}
+
 /// Sends chunks to other vendors, and reads shards from them.
 pub trait PeerSender: Send + Sync + 'static {
     /// Sends a chunk to `vendor`, which is the first hop of the header's route.

@@ -3,7 +3,7 @@
 
 use super::routes::Routes;
 use super::shard_reads;
-use crate::environment::{ChunkParts, HopReports, PeerSender, StoredBytes};
+use crate::environment::{ChunkParts, HopReports, PeerSender, StoredBytes, failed_hop, rejected_by};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -192,19 +192,11 @@ pub(super) fn should_try_another_route(refusal: &ChunkRejection, route: &Target)
 }
 
 fn reports_or_failure(vendor: VendorId, sent: Result<HopReports, ChunkRejection>) -> HopReports {
-    sent.unwrap_or_else(|refusal| futures::stream::iter([failed(vendor, refusal)]).boxed())
+    sent.unwrap_or_else(|refusal| rejected_by(vendor, refusal))
 }
 
 fn link_error(reason: String) -> ChunkRejection {
     ChunkRejection::Link(reason)
-}
-
-fn failed(vendor: VendorId, refusal: ChunkRejection) -> HopReport {
-    HopReport::Failed {
-        vendor,
-        from: None,
-        refusal,
-    }
 }
 
 /// The progress of a transfer, used to distinguish a stalled next hop from a slow sender.
@@ -234,20 +226,11 @@ fn body(
         };
         progress.starved.store(false, Ordering::Relaxed);
         progress.parts.fetch_add(1, Ordering::Relaxed);
-        let bytes = match part {
-            Some(Ok(ChunkPart::Data(bytes))) => Ok(bytes),
-            Some(Ok(ChunkPart::End(digest))) => {
-                ended = true;
-                Ok(Bytes::copy_from_slice(&digest.0))
-            }
-            Some(Err(refusal)) => {
-                ended = true;
-                Err(io::Error::other(refusal))
-            }
-            None => {
-                ended = true;
-                Err(io::Error::other(ChunkRejection::Cut))
-            }
+        ended = !matches!(part, Some(Ok(ChunkPart::Data(_))));
+        let bytes = match part.unwrap_or(Err(ChunkRejection::Cut)) {
+            Ok(ChunkPart::Data(bytes)) => Ok(bytes),
+            Ok(ChunkPart::End(digest)) => Ok(Bytes::copy_from_slice(&digest.0)),
+            Err(refusal) => Err(io::Error::other(refusal)),
         };
         Poll::Ready(Some(bytes))
     });
@@ -271,7 +254,7 @@ fn reports(
             // The next hop has sent all its reports.
             Ok(None) => return None,
             Err(_) if has_outcome => return None,
-            Err(refusal) => return Some((failed(vendor, refusal), (None, progress, true))),
+            Err(refusal) => return Some((failed_hop(vendor, refusal), (None, progress, true))),
         };
         let has_outcome = has_outcome || report.outcome_of() == Some(vendor);
         Some((report, (Some(messages), progress, has_outcome)))

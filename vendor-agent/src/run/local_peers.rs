@@ -3,13 +3,12 @@
 
 use super::roster::Roster;
 use crate::agent::Agent;
-use crate::environment::{ChunkParts, HopReports, PeerSender, StoredBytes};
+use crate::environment::{ChunkParts, HopReports, PeerSender, StoredBytes, rejected_by};
 use crate::network::NetworkPeers;
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, HopReport};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection};
 use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::Identity;
@@ -33,12 +32,8 @@ impl LocalPeers {
         if let Some(Identity::Vendor(sender)) = self.credentials.identity()
             && agent.membership.services.is_revoked(sender)
         {
-            let failed = HopReport::Failed {
-                vendor,
-                from: None,
-                refusal: ChunkRejection::AccessToken(format!("{sender} is revoked")),
-            };
-            return futures::stream::iter([failed]).boxed();
+            let refusal = ChunkRejection::AccessToken(format!("{sender} is revoked"));
+            return rejected_by(vendor, refusal);
         }
         agent.put_chunk(header, parts).await
     }

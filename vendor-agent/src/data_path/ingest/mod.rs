@@ -12,7 +12,7 @@ use super::access::Access;
 use super::clients::ClientActivity;
 use super::leases::{Admission, Leases};
 use super::traffic::Traffic;
-use crate::environment::{ChunkParts, HopReports, PeerSender};
+use crate::environment::{ChunkParts, HopReports, PeerSender, failed_hop, rejected_by};
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
@@ -91,11 +91,7 @@ impl PendingChunk {
                 }
                 Err(refusal) => {
                     ingest.count_refusal(&refusal);
-                    HopReport::Failed {
-                        vendor,
-                        from: None,
-                        refusal,
-                    }
+                    failed_hop(vendor, refusal)
                 }
             };
             reports.outcome(report).await;
@@ -132,15 +128,7 @@ impl Ingest {
                     pending.admitted.sender = sender;
                     pending.receive(parts)
                 }
-                Err(refusal) => {
-                    let vendor = ingest.membership.vendor().unwrap_or_default();
-                    let failed = HopReport::Failed {
-                        vendor,
-                        from: None,
-                        refusal,
-                    };
-                    futures::stream::iter([failed]).boxed()
-                }
+                Err(refusal) => rejected_by(ingest.membership.vendor().unwrap_or_default(), refusal),
             }
         };
         // Spawned as a separate task, so that dropping the reports does not stop the work.
