@@ -244,7 +244,7 @@ impl LocalFat {
 
     /// Returns at most `limit` copies after `after`, ordered by id (placement lease first).
     pub fn list(&self, after: Option<CopyId>, limit: usize) -> Result<Vec<CopyEntry>, AgentError> {
-        self.list_while(after, limit, |_| true)
+        self.list_from(&after.map_or_else(|| b"c".to_vec(), key_after), limit, |_| true)
     }
 
     /// Returns at most `limit` copies after `after` that were placed under `lease`.
@@ -258,26 +258,8 @@ impl LocalFat {
             lease,
             ..CopyId::default()
         };
-        match after {
-            Some(after) => self.list_while(Some(after), limit, |copy| copy.lease == lease),
-            None => self.list_from(&copy_prefix(first), limit, |copy| copy.lease == lease),
-        }
-    }
-
-    fn list_while(
-        &self,
-        after: Option<CopyId>,
-        limit: usize,
-        filter: impl Fn(CopyId) -> bool,
-    ) -> Result<Vec<CopyEntry>, AgentError> {
-        match after {
-            Some(after) => {
-                let mut key = copy_prefix(after).to_vec();
-                key.extend([0xff; 6]);
-                self.list_from(&key, limit, filter)
-            }
-            None => self.list_from(b"c", limit, filter),
-        }
+        let key = after.map_or_else(|| copy_prefix(first).to_vec(), key_after);
+        self.list_from(&key, limit, |copy| copy.lease == lease)
     }
 
     fn list_from(
@@ -398,6 +380,11 @@ impl LocalFat {
         let degraded = self.rows.disk().filter(|disk| disk.is_degraded());
         degraded.map_or(Ok(()), Disk::recover)
     }
+}
+
+/// Returns a key that sorts after all rows of `copy`, and before those of the next copy.
+fn key_after(copy: CopyId) -> Vec<u8> {
+    [&copy_prefix(copy)[..], &[0xff; 6][..]].concat()
 }
 
 fn empty(copy: CopyId) -> CopyEntry {
