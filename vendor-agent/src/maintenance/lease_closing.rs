@@ -49,14 +49,7 @@ impl LeaseCloser {
     pub(crate) async fn run(&self) {
         let mut was_device_error = false;
         loop {
-            let ordered: Vec<LeaseId> = {
-                let pending = self.orders.pending.lock();
-                if pending.has_response {
-                    pending.close.iter().copied().collect()
-                } else {
-                    Vec::new()
-                }
-            };
+            let ordered = Vec::from_iter(self.orders.pending.lock().close.iter().copied());
             let has_response = self.orders.pending.lock().has_response;
             if has_response && let Err(error) = self.close_leases(&ordered).await {
                 let is_device_error = error.is_device_error();
