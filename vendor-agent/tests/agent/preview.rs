@@ -10,17 +10,19 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use std::collections::BTreeMap;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::ids::{Digest, LeaseId, VendorId};
+use ullage_model::ids::{ClusterId, Digest, LeaseId, VendorId};
 use ullage_protocol::chunk::{
     AccessToken, AccessTokenBody, ChunkRejection, HopReport, ReadRequest, TokenAction,
 };
 use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::outbound::GatewayPorts;
 use ullage_protocol::restore::PreviewAccess;
-use ullage_vendor_agent::{Agent, Config, DownloadTotals};
+use ullage_protocol::vendor_backup::{BackupOrder, BackupPollReply};
+use ullage_vendor_agent::{Agent, Config, DeviceConfig, DownloadTotals};
 
 /// One frame.
 const PLAINTEXT: u64 = 20_000;
@@ -33,6 +35,29 @@ fn access(key: &SigningKey) -> PreviewAccess {
         metad: Vec::new(),
         gateways: GatewayPorts::default(),
     }
+}
+
+/// Replaces the leader with a preview, and waits until the agent has handled its response.
+async fn start_preview(metad: &FakeMetad, access: PreviewAccess) {
+    let polls = metad.with(|state| {
+        state.unavailable = true;
+        state.preview = Some(access);
+        state.backup_polls
+    });
+    metad
+        .until("the agent has polled the preview twice", |state| {
+            state.backup_polls >= polls + 2
+        })
+        .await;
+}
+
+fn read_token(cluster: ClusterId, key: &SigningKey) -> AccessToken {
+    let body = AccessTokenBody {
+        cluster,
+        action: TokenAction::Read,
+        ..write_token_body(VendorId(1), LeaseId(1))
+    };
+    sign_token(&body, key)
 }
 
 async fn read(agent: &Agent, access_token: AccessToken) -> Result<Vec<u8>, ChunkRejection> {
@@ -89,16 +114,7 @@ async fn serves_only_the_reads_of_a_preview_until_the_original_returns() {
         ..write.clone()
     };
     let token = sign_token(&body, &key);
-    let polls = metad.with(|state| {
-        state.unavailable = true;
-        state.preview = Some(access(&key));
-        state.backup_polls
-    });
-    metad
-        .until("the agent has the access", |state| {
-            state.backup_polls >= polls + 2
-        })
-        .await;
+    start_preview(&metad, access(&key)).await;
     assert_eq!(
         read(agent, token.clone()).await.unwrap(),
         generate_chunk(PLAINTEXT, 1001)
@@ -131,6 +147,61 @@ async fn serves_only_the_reads_of_a_preview_until_the_original_returns() {
     running.stop().await;
     let totals = DownloadTotals::read(&dir.path().join("agent")).unwrap();
     assert_eq!(totals, DownloadTotals::default());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejects_the_preview_of_another_cluster() {
+    let dir = TempDir::new().unwrap();
+    let metad = FakeMetad::new(1);
+    let running = support::start(dir.path(), 1, &metad).await;
+    put_ok(&running.agent, copy(1, 1), PLAINTEXT, 1).await;
+
+    let key = SigningKey::from_seed(&[4; 32]);
+    let cluster = ClusterId(CLUSTER.0 + 1);
+    start_preview(
+        &metad,
+        PreviewAccess {
+            cluster,
+            ..access(&key)
+        },
+    )
+    .await;
+    let result = read(&running.agent, read_token(cluster, &key)).await;
+    assert!(matches!(result, Err(ChunkRejection::AccessToken(_))));
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keeps_serving_a_preview_that_sends_only_orders() {
+    let dir = TempDir::new().unwrap();
+    let metad = FakeMetad::new(1);
+    let running = support::start(dir.path(), 1, &metad).await;
+    put_ok(&running.agent, copy(1, 1), PLAINTEXT, 1).await;
+    let key = SigningKey::from_seed(&[4; 32]);
+    start_preview(&metad, access(&key)).await;
+
+    metad.with(|state| {
+        state.preview = None;
+        state.backup.should_poll = true;
+    });
+    let mut first_outcome: Option<Instant> = None;
+    while first_outcome.is_none_or(|at| at.elapsed() <= PreviewAccess::TTL) {
+        metad.with(|state| {
+            state.backup_result = None;
+            state.backup_order = Some(BackupPollReply::Order {
+                id: state.backup_polls,
+                leader: None,
+                order: BackupOrder::FindCopies(Vec::new()),
+            });
+        });
+        metad
+            .until("the order has an outcome", |state| state.backup_result.is_some())
+            .await;
+        first_outcome.get_or_insert_with(Instant::now);
+    }
+    let bytes = read(&running.agent, read_token(CLUSTER, &key)).await;
+    assert_eq!(bytes.unwrap(), generate_chunk(PLAINTEXT, 1001));
+    running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -183,4 +254,34 @@ async fn read_only_disk_serves_a_preview_without_registering_or_changing_a_file(
     assert!(sentinel.exists());
     check_copy(accepted.service.agent(), copy(1, 1), PLAINTEXT).await;
     accepted.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn start_after_a_preview_creates_no_device_in_place_of_an_unmounted_one() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
+    let mut config = cluster.config_with_token("v1");
+    let second = dir.path().join("second");
+    config.device.push(DeviceConfig {
+        path: second.clone(),
+        ..config.device[0].clone()
+    });
+    cluster.start(config.clone()).await.shutdown().await;
+    config.data = dir.path().join("replaced");
+    let unmounted = dir.path().join("unmounted");
+    std::fs::rename(&second, &unmounted).unwrap();
+
+    let read_only = Config {
+        is_read_only: true,
+        metad: cluster.registry.metad_addresses(),
+        device: config.device[..1].to_vec(),
+        ..config.clone()
+    };
+    Cluster::try_start(read_only).await.unwrap().shutdown().await;
+    let error = Cluster::try_start(config.clone()).await.err().unwrap();
+    assert!(error.to_string().contains("mount it"), "{error}");
+    assert!(!second.exists());
+
+    std::fs::rename(&unmounted, &second).unwrap();
+    cluster.start(config).await.shutdown().await;
 }
