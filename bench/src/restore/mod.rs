@@ -84,10 +84,11 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     let previewed = restoring.elapsed();
     accept_and_read(&cluster).await?;
     let elapsed = restoring.elapsed();
+    let acceptance = elapsed.saturating_sub(previewed);
     check_samples(&cluster, options.objects, logged).await?;
     println!(
-        "| objects in the full backup | in the log | full backup | log | preview after | serving after | peak memory |\n|---|---|---|---|---|---|---|\n\
-         | {} | {logged} | {} MB | {} MB | {previewed:.1?} | {elapsed:.1?} | {} MiB |",
+        "| objects in the full backup | in the log | full backup | log | preview after | acceptance | serving after | peak memory |\n|---|---|---|---|---|---|---|---|\n\
+         | {} | {logged} | {} MB | {} MB | {previewed:.1?} | {acceptance:.1?} | {elapsed:.1?} | {} MiB |",
         options.objects,
         full.bytes / 1_000_000,
         (chain.bytes - full.bytes) / 1_000_000,
@@ -147,7 +148,7 @@ async fn start_and_read(cluster: &mut Cluster, lost_vendor: Option<usize>) -> an
     read_real_object(cluster).await
 }
 
-/// Uses the command, because the tests' helper allows less time than a large store needs.
+/// Includes the wait until the preview has counted its objects. Uses the command, because the tests' helper allows less time than a large store needs.
 async fn accept_and_read(cluster: &Cluster) -> anyhow::Result<()> {
     let accept = [
         "restore",
