@@ -8,7 +8,7 @@ use std::io::{IsTerminal as _, Write as _};
 use unicode_width::UnicodeWidthStr as _;
 
 /// Prints the result of a command in the format that `--json`, `--exact` and `--human` select.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Printer {
     is_json: bool,
     is_exact: bool,

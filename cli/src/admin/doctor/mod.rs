@@ -32,7 +32,7 @@ pub(super) struct Doctor {
 }
 
 /// Collects the results of the checks, and prints each one as it arrives.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Report {
     /// With `--json`, nothing is printed until the end.
     out: Printer,
@@ -112,12 +112,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let mut report = Report {
         out,
-        checks: Vec::new(),
-        findings: Vec::new(),
-        faults: 0,
-        warnings: 0,
-        has_health: false,
-        has_skipped: false,
+        ..Report::default()
     };
     examine(client, global, options, &mut report).await?;
     match (report.faults, report.warnings) {

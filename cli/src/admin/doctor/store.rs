@@ -31,8 +31,8 @@ pub(super) struct StoreInfo {
     pub(super) chunk_bytes: u64,
 }
 
-/// Checks the store through the admin API. Returns `None` if it cannot be queried, in which case no other
-/// check can run.
+/// Checks the store through the admin API. Returns `None` if no other check can run, because the store cannot be
+/// queried, or is the preview of a restore, which neither measures its space nor accepts writes.
 pub(super) async fn inspect(client: &Client, report: &mut Report) -> anyhow::Result<Option<StoreInfo>> {
     let Some(now) = check_clock(client, report).await? else {
         return Ok(None);
@@ -41,6 +41,9 @@ pub(super) async fn inspect(client: &Client, report: &mut Report) -> anyhow::Res
         return Ok(None);
     };
     health(&status, report)?;
+    if status.typed.is_preview() {
+        return Ok(None);
+    }
     free_space(&status, report)?;
     let Some(classes) = get(client, &ListClasses {}, report).await? else {
         return Ok(None);
@@ -170,4 +173,47 @@ fn free_space(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
         return Ok(());
     }
     report.pass(&format!("{percent} % of the capacity is free"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Client, Report, inspect};
+    use serde_json::json;
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+    use ullage_node::credentials::Credentials;
+
+    /// Responds to every request with `body`.
+    fn serve(listener: &TcpListener, body: &str) -> std::io::Result<()> {
+        loop {
+            let (mut stream, _) = listener.accept()?;
+            for line in BufReader::new(&stream).lines() {
+                if line?.is_empty() {
+                    break;
+                }
+            }
+            let length = body.len();
+            write!(
+                stream,
+                "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+            )?;
+        }
+    }
+
+    #[tokio::test]
+    async fn preview_fails_only_with_its_finding() -> anyhow::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let endpoint = listener.local_addr()?.to_string();
+        let client = Client::new(&endpoint, "us-east-1", Credentials::generate()?, None)?;
+        let finding =
+            json!({"code": "restore_preview", "severity": "critical", "unhealthy": true, "cause": "c"});
+        let status = json!({"summary": "read-only preview: c", "findings": [finding]}).to_string();
+        std::thread::spawn(move || serve(&listener, &status));
+
+        let mut report = Report::default();
+        assert!(inspect(&client, &mut report).await?.is_none());
+        assert!(report.has_health);
+        assert_eq!(report.faults, 1, "{report:?}");
+        Ok(())
+    }
 }
