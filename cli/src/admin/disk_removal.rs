@@ -1,7 +1,7 @@
 //! Queries the store before `ullage admin disk init` erases a disk. The disk's own record of its removal is no proof: a restore undoes
 //! later removals, and a store that has lost its metadata may need the backups on the disk.
 
-use super::{Options, endpoint};
+use super::Options;
 use crate::{BadConfiguration, format_error_chain};
 use anyhow::bail;
 use std::path::Path;
@@ -29,10 +29,7 @@ pub(super) fn confirm(options: &Options, path: &Path, identity: &Identity) -> an
 }
 
 fn query(options: &Options) -> anyhow::Result<(Status, Vec<Vendor>)> {
-    let given = options.access_key.clone().zip(options.secret_key.clone());
-    let credentials = super::credentials::find(given, options.data.as_deref(), false)?;
-    let client = endpoint::find(options, false).client(credentials)?;
-    let client = client.or_else(options.data_client());
+    let client = options.client(options.credentials()?)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

@@ -300,16 +300,12 @@ pub fn run(mut options: Options) -> anyhow::Result<()> {
     if let (Some(data), None) = (&options.data, &options.endpoint) {
         endpoint::check_data_directory(data)?;
     }
-    let aws_env_is_other_store = options.targets_other_store();
-    let given = options.access_key.clone().zip(options.secret_key.clone());
-    let credentials = credentials::find(given, options.data.as_deref(), aws_env_is_other_store);
-    let endpoint = endpoint::find(&options, aws_env_is_other_store);
+    let credentials = options.credentials();
     let Some(command) = &options.command else {
-        let keys = credentials.as_ref().cloned().unwrap_or_default();
-        let client = endpoint.client(keys)?.or_else(options.data_client());
+        let client = options.client(credentials.as_ref().cloned().unwrap_or_default())?;
         return runtime.block_on(overview::run(&client, &options, credentials.err()));
     };
-    let client = endpoint.client(credentials?)?.or_else(options.data_client());
+    let client = options.client(credentials?)?;
     let result = runtime.block_on(dispatch(&client, &options, command, out));
     result.map_err(|error| advice::with_advice(error, Some(command)))
 }
@@ -319,6 +315,16 @@ impl Options {
     fn targets_other_store(&self) -> bool {
         matches!(&self.command, Some(Command::Backup(backup)) if backup.targets_other_store())
             || std::env::var("ULLAGE_RESTORE_FROM").is_ok_and(|place| place.starts_with("s3:"))
+    }
+
+    fn credentials(&self) -> anyhow::Result<Credentials> {
+        let given = self.access_key.clone().zip(self.secret_key.clone());
+        credentials::find(given, self.data.as_deref(), self.targets_other_store())
+    }
+
+    fn client(&self, keys: Credentials) -> anyhow::Result<Client> {
+        let endpoint = endpoint::find(self, self.targets_other_store());
+        Ok(endpoint.client(keys)?.or_else(self.data_client()))
     }
 
     /// Returns a client with the keys and the region of `--data`, if the AWS environment variables override them.
