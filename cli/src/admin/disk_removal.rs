@@ -48,6 +48,11 @@ fn obstacle(path: &Path, identity: &Identity, status: &Status, vendors: &[Vendor
     {
         return Some("it belongs to another store\nWhat to do: select that store with --data or --endpoint");
     }
+    if status.is_preview() {
+        return Some(
+            "its store is only the preview of a restore\nWhat to do: run `ullage admin restore status`, and accept the restore first",
+        );
+    }
     // The disk may have moved since its removal, so only the end of its vendor's name is known.
     let suffix = identity.id.name_suffix();
     let own: Vec<&Vendor> = vendors.iter().filter(|it| it.name.ends_with(&suffix)).collect();
@@ -72,4 +77,21 @@ fn obstacle(path: &Path, identity: &Identity, status: &Status, vendors: &[Vendor
         );
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GetStatus, Identity, Path, obstacle};
+    use crate::admin::client::decoded;
+    use serde_json::json;
+
+    #[test]
+    fn preview_cannot_confirm_a_removal() -> anyhow::Result<()> {
+        let identity: Identity = serde_json::from_value(json!({"format": 1, "id": 7, "is_removed": true}))?;
+        let status =
+            decoded::<GetStatus>(json!({"summary": "s", "findings": [{"code": "restore_preview"}]})).typed;
+        let reason = obstacle(Path::new("disk"), &identity, &status, &[]);
+        assert!(reason.is_some_and(|it| it.contains("preview")), "{reason:?}");
+        Ok(())
+    }
 }
