@@ -1,6 +1,6 @@
 //! `ullage node`: its flags and its banner.
 
-use crate::service::layers::{invalid_settings, load, overrides_from};
+use crate::service::layers::{check_restartable, invalid_settings, load, overrides_from};
 use crate::service::{Common, recover};
 use crate::{banner, escape, mistakes};
 use std::io::Write as _;
@@ -32,9 +32,13 @@ impl Options {
         let file = self.common.config.as_deref();
         let settings: Settings = load(file, overrides_from(&self.flags)?)?;
         settings.check_owner()?;
-        Ok(settings
+        let config = settings
             .resolve()
-            .map_err(|error| invalid_settings(file, &error))?)
+            .map_err(|error| invalid_settings(file, &error))?;
+        if config.metad.as_ref().is_some_and(|it| it.restore_from.is_some()) {
+            check_restartable(file)?;
+        }
+        Ok(config)
     }
 }
 

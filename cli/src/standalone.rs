@@ -1,6 +1,6 @@
 //! `ullage standalone`: its flags and its banner.
 
-use crate::service::layers::{deserialize, invalid_settings, merge, overrides_from};
+use crate::service::layers::{check_restartable, deserialize, invalid_settings, merge, overrides_from};
 use crate::service::recover;
 use crate::{banner, escape, mistakes};
 use std::net::SocketAddr;
@@ -38,6 +38,9 @@ impl Options {
         }
         let settings: Settings = deserialize(file, table)?;
         settings.check().map_err(|error| invalid_settings(file, &error))?;
+        if settings.metad.restore_from.is_some() {
+            check_restartable(file)?;
+        }
         Ok(settings)
     }
 }
@@ -111,6 +114,8 @@ mod tests {
     use super::{BadConfiguration, Options, Settings};
     use crate::encodings::encodings;
     use clap::Parser;
+    use std::io::Write as _;
+    use std::os::fd::AsRawFd as _;
     use ullage_gateway::proxies::TrustedProxies;
     use ullage_vendor_agent::KeepFree;
 
@@ -199,6 +204,24 @@ mod tests {
                 .expect_err("an invalid file was accepted")
                 .to_string();
             assert!(refused.contains(key) && refused.contains(&path), "{refused}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn only_a_restore_rejects_settings_from_a_pipe() -> anyhow::Result<()> {
+        for (text, is_rejected) in [
+            ("data = 'd'", false),
+            ("data = 'd'\nrestore_from = 'vendors'", true),
+        ] {
+            let (reader, mut writer) = std::io::pipe()?;
+            writer.write_all(text.as_bytes())?;
+            drop(writer);
+            let path = format!("/proc/self/fd/{}", reader.as_raw_fd());
+            match resolve(&["--config", &path]) {
+                Ok(_) => assert!(!is_rejected),
+                Err(error) => assert!(is_rejected && error.to_string().contains("is a pipe"), "{error}"),
+            }
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 //! given flags precedence over the environment.
 
 use serde::de::DeserializeOwned;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 use toml::{Table, Value};
 use ullage_node::{BadConfiguration, missing_setting, text_file, toml_file};
@@ -86,6 +87,18 @@ fn explain(file: Option<&Path>, error: &toml::de::Error) -> BadConfiguration {
             BadConfiguration(format!("{message} (settings were read from {})", file.display()))
         }
         (_, None) => BadConfiguration(message),
+    }
+}
+
+/// Rejects settings from a pipe, for a process that replaces itself when a preview ends. It would then read an empty file, and
+/// continue with the defaults.
+pub fn check_restartable(file: Option<&Path>) -> Result<(), BadConfiguration> {
+    match file.filter(|file| file.metadata().is_ok_and(|it| it.file_type().is_fifo())) {
+        Some(pipe) => Err(BadConfiguration(format!(
+            "--config {}: a restore reads its settings again when it is accepted, but this is a pipe. Save them in a file",
+            pipe.display()
+        ))),
+        None => Ok(()),
     }
 }
 
