@@ -23,6 +23,7 @@ mod standalone;
 mod vendor;
 mod verify;
 
+use anyhow::Context as _;
 use clap::{FromArgMatches as _, Parser, Subcommand};
 use std::process::ExitCode;
 use ullage_node::{BadConfiguration, format_error_chain, http, program_name, text_file, toml_file};
@@ -115,6 +116,12 @@ pub fn run() -> ExitCode {
             ExitCode::from(if error.is::<BadConfiguration>() { 2 } else { 1 })
         }
     }
+}
+
+/// Starts the single-threaded runtime of a command that is not a service.
+fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.context("cannot start the runtime")
 }
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 //! later removals, and a store that has lost its metadata may need the backups on the disk.
 
 use super::Options;
+use super::vendors::LIST_WITHOUT_PATHS;
 use crate::{BadConfiguration, format_error_chain};
 use anyhow::bail;
 use std::path::Path;
 use ullage_admin_api::status::{GetStatus, Status};
-use ullage_admin_api::vendors::{ListVendors, Vendor};
+use ullage_admin_api::vendors::Vendor;
 use ullage_node::backups::local;
 use ullage_node::disk::{self, identity::Identity};
 
@@ -30,13 +31,9 @@ pub(super) fn confirm(options: &Options, path: &Path, identity: &Identity) -> an
 
 fn query(options: &Options) -> anyhow::Result<(Status, Vec<Vendor>)> {
     let client = options.client(options.credentials()?)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = crate::runtime()?;
     let status = runtime.block_on(client.call(&GetStatus {}))?;
-    let vendors = runtime.block_on(client.call(&ListVendors {
-        device_paths: Some(false),
-    }))?;
+    let vendors = runtime.block_on(client.call(&LIST_WITHOUT_PATHS))?;
     Ok((status, vendors))
 }
 

@@ -3,11 +3,11 @@
 use super::client::Client;
 use super::names::Names;
 use super::print::Numbers;
+use super::vendors::LIST_WITHOUT_PATHS;
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_admin_api::classes::{Class, ListClasses};
 use ullage_admin_api::fat::{FatChunk, FatCopy, FatObject};
 use ullage_admin_api::redundancy::Redundancy;
-use ullage_admin_api::vendors::ListVendors;
 use ullage_model::units::format_bytes;
 
 /// The current state of the store, against which an object's health is evaluated.
@@ -36,11 +36,7 @@ impl StoreState {
     async fn fetch(client: &Client, class: &str) -> anyhow::Result<Self> {
         let classes = client.call(&ListClasses {}).await?;
         let class = classes.iter().find(|it| it.name == class);
-        let vendors = client
-            .call(&ListVendors {
-                device_paths: Some(false),
-            })
-            .await?;
+        let vendors = client.call(&LIST_WITHOUT_PATHS).await?;
         let offline = vendors.iter().filter(|vendor| vendor.state != "alive");
         Ok(Self {
             class: class.map(Class::redundancy),

@@ -291,8 +291,7 @@ pub fn run(mut options: Options) -> anyhow::Result<()> {
         // It needs a store and credentials only to erase a disk.
         return disk_init::run(init, &|path, disk| disk_removal::confirm(&options, path, disk));
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the async runtime")?;
+    let runtime = crate::runtime()?;
     if let Some(Command::Import(import::ImportCommand::Plan(arguments))) = &options.command {
         // It needs neither a store nor credentials.
         return runtime.block_on(import::plan::run(arguments, out));

@@ -1,9 +1,9 @@
 //! `--recover-alone` and `--accept-loss`: reports the state of a surviving metadata replica, and continues from it after quorum is
 //! permanently lost or the only replica is damaged.
 
+use crate::runtime;
 use anyhow::Context;
 use std::path::Path;
-use tokio::runtime::Runtime;
 use ullage_metad::config::{MetadFile, Surroundings};
 use ullage_metad::raft::SurvivorSummary;
 use ullage_metad::recover;
@@ -112,9 +112,4 @@ fn describe_loss(summary: &SurvivorSummary) -> String {
         ),
         None => stored,
     }
-}
-
-fn runtime() -> anyhow::Result<Runtime> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("cannot start the runtime")
 }

@@ -11,8 +11,7 @@ use ullage_vendor_agent::{AgentError, Config, LocalCopy};
 /// # Errors
 /// There is no local FAT, or it cannot be read.
 pub fn show(config: Config) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
+    let runtime = crate::runtime()?;
     let mut out = BufWriter::new(std::io::stdout().lock());
     // The listing continues after a write error, because it cannot be interrupted and is harmless.
     let mut printed = write_header(&mut out);
