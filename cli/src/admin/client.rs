@@ -76,6 +76,12 @@ pub(super) fn is_server_error(error: &anyhow::Error) -> bool {
     status_of(error).is_some_and(|status| status.is_server_error())
 }
 
+/// Returns whether the store is unreachable or not ready, so that a retry may succeed.
+pub(super) fn is_unavailable(error: &anyhow::Error) -> bool {
+    // The HTTP client's own error means that the connection closed during the response.
+    is_server_error(error) || error.is::<GatewayUnreachable>() || error.is::<reqwest::Error>()
+}
+
 /// The gateway did not respond.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot reach the gateway's admin port at {endpoint}: {cause}")]

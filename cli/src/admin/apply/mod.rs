@@ -8,7 +8,7 @@ mod limits;
 mod plan;
 mod yaml;
 
-use super::client::{Client, GatewayUnreachable, status_of};
+use super::client::{Client, is_unavailable, status_of};
 use super::print::{Cell, Printer, Table, ToCell as _};
 use super::terms;
 use crate::progress::{Measure, Progress};
@@ -68,17 +68,18 @@ async fn apply(
     let deadline = Instant::now() + Duration::from_secs(options.wait_s);
     let (mut changes, mut conflicts, mut wait_progress) = (Vec::new(), 0, None);
     while let Err(error) = attempt(client, document, options.dry_run, &mut changes).await {
-        match ApplyFailure::classify(&error) {
-            ApplyFailure::Conflict if conflicts < CONFLICTS_MAX => conflicts += 1,
-            ApplyFailure::Unavailable if Instant::now() + RETRY_INTERVAL < deadline => {
-                let progress = wait_progress.get_or_insert_with(|| {
-                    eprintln!("Waiting for the store: {}", crate::format_error_chain(&error));
-                    Progress::new("Waiting", Measure::Time)
-                });
-                progress.set_position(0);
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-            _ => return Err(error),
+        if status_of(&error) == Some(StatusCode::CONFLICT) && conflicts < CONFLICTS_MAX {
+            // Another client created the same resource concurrently.
+            conflicts += 1;
+        } else if is_unavailable(&error) && Instant::now() + RETRY_INTERVAL < deadline {
+            let progress = wait_progress.get_or_insert_with(|| {
+                eprintln!("Waiting for the store: {}", crate::format_error_chain(&error));
+                Progress::new("Waiting", Measure::Time)
+            });
+            progress.set_position(0);
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        } else {
+            return Err(error);
         }
     }
     Ok(changes)
@@ -102,26 +103,6 @@ async fn attempt(
         }
     }
     Ok(())
-}
-
-/// Classifies an error by whether a retry can succeed.
-enum ApplyFailure {
-    /// The store is unreachable, or not ready yet.
-    Unavailable,
-    /// Another client created the same resource concurrently.
-    Conflict,
-    Permanent,
-}
-
-impl ApplyFailure {
-    fn classify(error: &anyhow::Error) -> Self {
-        match status_of(error) {
-            Some(StatusCode::CONFLICT) => Self::Conflict,
-            Some(status) if status.is_server_error() => Self::Unavailable,
-            None if error.is::<GatewayUnreachable>() || error.is::<reqwest::Error>() => Self::Unavailable,
-            _ => Self::Permanent,
-        }
-    }
 }
 
 fn table(changes: &[ChangeDescription]) -> Table {

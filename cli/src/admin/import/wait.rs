@@ -1,7 +1,7 @@
 //! Waits for an import and shows its progress, also across restarts of the gateway.
 
 use super::show;
-use crate::admin::client::{Client, GatewayUnreachable, Raw, is_server_error};
+use crate::admin::client::{Client, Raw, is_unavailable};
 use crate::progress::{Measure, Progress};
 use anyhow::ensure;
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ pub(super) async fn until(
                 (import, reported) = (response, Instant::now());
                 show::progress(&import.typed)
             }
-            Err(error) if is_temporary(&error) && reported.elapsed() < UNAVAILABLE_TIMEOUT => {
+            Err(error) if is_unavailable(&error) && reported.elapsed() < UNAVAILABLE_TIMEOUT => {
                 "the store is not responding".to_owned()
             }
             Err(error) => {
@@ -49,8 +49,4 @@ pub(super) async fn until(
         progress.set_position_with_note(0, &note);
     }
     Ok(import)
-}
-
-fn is_temporary(error: &anyhow::Error) -> bool {
-    is_server_error(error) || error.is::<GatewayUnreachable>() || error.is::<reqwest::Error>()
 }
