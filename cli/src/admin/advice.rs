@@ -66,8 +66,8 @@ fn remedy(error: &anyhow::Error) -> Option<&'static str> {
 }
 
 fn is_starting(error: &anyhow::Error) -> bool {
-    let findings = findings::in_error(error).map(|status| findings::in_status(&status.typed));
-    findings.is_some_and(|all| all.iter().any(|it| it.code == Code::MetadataStarting.name()))
+    findings::in_error(error)
+        .is_some_and(|status| findings::find(&status.typed, Code::MetadataStarting).is_some())
 }
 
 /// Returns advice for a 404 error, unless its message already suggests a command.

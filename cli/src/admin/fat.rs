@@ -179,8 +179,7 @@ async fn delete_lost(client: &Client, forced: bool, out: Printer) -> anyhow::Res
     out.facts(&serde_json::to_value(&totals)?)?;
     if totals.contains_key("unreadable") {
         let status = client.call(&GetStatus {}).await?;
-        let findings = findings::in_status(&status);
-        let with_code = |code: Code| findings.iter().find(|it| it.code == code.name());
+        let with_code = |code: Code| findings::find(&status, code);
         let finding = with_code(Code::DataLost).or_else(|| with_code(Code::DataUnreadable));
         let advice = finding.map_or("See `ullage admin status`.", |it| it.next_step.as_str());
         anyhow::bail!(

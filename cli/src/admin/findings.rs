@@ -6,7 +6,7 @@ use super::suggestion;
 use crate::escape;
 use ullage_admin_api::health::{Finding, Group, group};
 use ullage_admin_api::status::Status;
-use ullage_model::health::Severity;
+use ullage_model::health::{Code, Severity};
 
 /// Returns the findings by cause, the most severe first.
 pub(super) fn groups(status: &Status) -> Vec<Group<'_>> {
@@ -19,6 +19,11 @@ pub(super) fn in_status(status: &Status) -> Vec<&Finding> {
     groups
         .flat_map(|group| std::iter::once(group.cause).chain(group.consequences))
         .collect()
+}
+
+/// Returns the first finding with `code`.
+pub(super) fn find(status: &Status, code: Code) -> Option<&Finding> {
+    in_status(status).into_iter().find(|it| it.code == code.name())
 }
 
 /// Returns the partial status that an error response carries when no metadata leader responds.

@@ -1,10 +1,12 @@
 //! Waits for the full backup that a new cluster secret or KEK starts. In a large store, that takes longer than one request may.
 
 use super::client::{AdminApiError, Client, Raw};
+use super::findings;
 use crate::progress::{Measure, Progress};
 use std::time::{Duration, Instant};
 use ullage_admin_api::JsonRequest;
 use ullage_admin_api::status::GetStatus;
+use ullage_model::health::Code;
 
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -35,12 +37,7 @@ pub(super) async fn call_after_backup<R: JsonRequest>(
 }
 
 async fn is_backup_stuck(client: &Client) -> anyhow::Result<bool> {
-    let status = client.call_raw(&GetStatus {}).await?.json;
-    let mut findings = status["findings"].as_array().into_iter().flatten();
-    Ok(findings.any(|finding| {
-        matches!(
-            finding["code"].as_str(),
-            Some("vendor_backup_lagging" | "vendor_backup_failing")
-        )
-    }))
+    let status = client.call(&GetStatus {}).await?;
+    let has_finding = |code| findings::find(&status, code).is_some();
+    Ok(has_finding(Code::VendorBackupLagging) || has_finding(Code::VendorBackupFailing))
 }

@@ -165,11 +165,7 @@ fn free_space(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
             remedy,
         ));
     }
-    let findings = findings::in_status(&status.typed);
-    if findings
-        .iter()
-        .any(|finding| finding.code == Code::SpaceLow.name())
-    {
+    if findings::find(&status.typed, Code::SpaceLow).is_some() {
         return Ok(());
     }
     report.pass(&format!("{percent} % of the capacity is free"))
