@@ -1,6 +1,7 @@
 //! Formats responses as CSV that spreadsheets interpret correctly.
 
 use anyhow::Context as _;
+use chrono::Month;
 use csv::Writer;
 
 /// A column's heading, and the function that returns its cell for an entry. User-supplied text must pass
@@ -41,22 +42,6 @@ fn spreadsheet_time(text: &str) -> Option<String> {
     is_time.then(|| format!("{day} {time}"))
 }
 
-/// Month names, which spreadsheets recognize in full or abbreviated.
-const MONTHS: [&str; 12] = [
-    "january",
-    "february",
-    "march",
-    "april",
-    "may",
-    "june",
-    "july",
-    "august",
-    "september",
-    "october",
-    "november",
-    "december",
-];
-
 /// Characters that separate columns in some locales, or that separate rows in spreadsheets that ignore quotes
 /// in the middle of a line.
 const CELL_SEPARATORS: [char; 4] = [';', '\t', '\n', '\r'];
@@ -84,7 +69,9 @@ pub(super) fn escape_text(text: &str) -> String {
     let lowercase = text.to_ascii_lowercase();
     // Matches dates such as `mar-1` and `2-dec`.
     let word = lowercase.trim_matches(|character: char| !character.is_ascii_alphabetic());
-    let is_month = word.len() >= 3 && MONTHS.iter().any(|month| month.starts_with(word));
+    // Spreadsheets recognize the name of a month in full or abbreviated.
+    let mut months = (1..=12_u8).filter_map(|number| Month::try_from(number).ok());
+    let is_month = word.len() >= 3 && months.any(|month| month.name().to_lowercase().starts_with(word));
     let is_date = is_month && word.len() < lowercase.len();
     let is_boolean = matches!(lowercase.as_str(), "true" | "false");
     match begins_formula || is_number || is_date || is_boolean {

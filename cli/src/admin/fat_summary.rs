@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ullage_admin_api::classes::{Class, ListClasses};
 use ullage_admin_api::fat::{FatChunk, FatCopy, FatObject};
 use ullage_admin_api::redundancy::Redundancy;
-use ullage_model::units::format_bytes;
+use ullage_model::units::{count, format_bytes};
 
 /// The current state of the store, against which an object's health is evaluated.
 #[derive(Default)]
@@ -104,12 +104,9 @@ fn layouts(object: &FatObject, state: &StoreState) -> String {
         let shape = chunk.stripe.as_ref().map(|it| (it.data_shards, it.parity_shards));
         *counts.entry(shape).or_default() += 1;
     }
-    let entries = counts.into_iter().rev().map(|(shape, count)| {
-        let noun = if count == 1 { "chunk" } else { "chunks" };
-        match shape {
-            Some((data, parity)) => format!("{data}+{parity} shards ({count} {noun})"),
-            None => format!("whole copies ({count} {noun})"),
-        }
+    let entries = counts.into_iter().rev().map(|(shape, chunks)| match shape {
+        Some((data, parity)) => format!("{data}+{parity} shards ({})", count(chunks, "chunk")),
+        None => format!("whole copies ({})", count(chunks, "chunk")),
     });
     let class = state
         .class
@@ -152,8 +149,8 @@ fn vendors(object: &FatObject, names: &Names, state: &StoreState) -> String {
     let entries = counts.into_iter().map(|(vendor, (shards, copies))| {
         let name = names.get(&vendor).cloned().unwrap_or_else(|| vendor.to_string());
         let details = [
-            (shards > 0).then(|| format!("{shards} {}", if shards == 1 { "shard" } else { "shards" })),
-            (copies > 0).then(|| format!("{copies} {}", if copies == 1 { "copy" } else { "copies" })),
+            (shards > 0).then(|| count(shards, "shard")),
+            (copies > 0).then(|| count(copies, "copy")),
             state
                 .offline_vendors
                 .contains(&vendor)

@@ -6,13 +6,12 @@ use super::{parse_object_path, print};
 use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use rand::TryRng as _;
-use rand::rngs::SysRng;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use ullage_admin_api::fat::GetProof;
 use ullage_admin_api::{JsonRequest as _, Request as _};
+use ullage_node::backups::encryption::random_bytes;
 use ullage_protocol::proof_document::Object;
 
 /// Options of `ullage admin fat proof`.
@@ -36,13 +35,7 @@ pub struct Proof {
 pub(super) async fn print(client: &Client, options: &Proof) -> anyhow::Result<()> {
     let nonce = match &options.nonce {
         Some(nonce) => nonce.trim().to_ascii_lowercase(),
-        None => {
-            let mut nonce = [0; 32];
-            SysRng
-                .try_fill_bytes(&mut nonce)
-                .context("cannot generate a random nonce")?;
-            hex::encode(nonce)
-        }
+        None => hex::encode(random_bytes().context("cannot generate a random nonce")?),
     };
     let (bucket, key) = parse_object_path(&options.object)?;
     let mut request = GetProof {

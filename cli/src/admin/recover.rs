@@ -11,7 +11,7 @@ use clap::Args;
 use serde_json::json;
 use std::time::{Duration, Instant, SystemTime};
 use ullage_admin_api::recovery::{RecoverBucket, RecoveryOptions, RecoveryStep};
-use ullage_model::units::{format_bytes, remaining_time};
+use ullage_model::units::{count, format_bytes, remaining_time};
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::time::human::parse_time_span;
 
@@ -268,7 +268,7 @@ fn summary(options: &Recover, at: &str, totals: &Totals) -> String {
     } else {
         "Recovered"
     };
-    let noun = if *recovered == 1 { "object" } else { "objects" };
+    let objects = count(*recovered, "object");
     let bytes = format_bytes(totals.recovered_bytes);
     let advice = if totals.checked() == 0 {
         "No objects matched at that time. Try another --at or --prefix.\n"
@@ -280,7 +280,7 @@ fn summary(options: &Recover, at: &str, totals: &Totals) -> String {
         ""
     };
     format!(
-        "{verb} {recovered} {noun} ({bytes}) from {at} into bucket {destination}; {unchanged} unchanged, {skipped} skipped.\n{advice}"
+        "{verb} {objects} ({bytes}) from {at} into bucket {destination}; {unchanged} unchanged, {skipped} skipped.\n{advice}"
     )
 }
 

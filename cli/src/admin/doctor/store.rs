@@ -5,20 +5,19 @@ use super::fault::Fault;
 use crate::admin::client::{AdminApiError, Client, Raw};
 use crate::admin::findings;
 use crate::escape;
-use std::time::SystemTime;
 use ullage_admin_api::JsonRequest;
 use ullage_admin_api::classes::ListClasses;
 use ullage_admin_api::status::{GetStatus, Status};
+use ullage_metad::node::DEFAULT_CLASS;
 use ullage_model::health::Code;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
+use ullage_s3_client::signing::system_time;
 use ullage_s3_protocol::time::UnixMs;
 
 /// The maximum clock skew at which the gateway accepts signatures.
 const SKEW_MAX_MS: u64 = 15 * 60 * 1000;
 /// The store counts as full when less than this percentage of its capacity is free.
 const FREE_PERCENT_MIN: u64 = 5;
-/// The class of objects that specify no storage class.
-const DEFAULT_CLASS: &str = "STANDARD";
 
 /// Information about the store that the smoke test needs.
 #[derive(Debug)]
@@ -85,7 +84,7 @@ async fn get<R: JsonRequest>(
 
 /// Contacts the gateway and compares its clock with the local one. Returns the gateway's time.
 async fn check_clock(client: &Client, report: &mut Report) -> anyhow::Result<Option<UnixMs>> {
-    let local_time = unix_ms(SystemTime::now());
+    let local_time = system_time();
     let response = match client.get_unsigned(ullage_transport::health::READY).await {
         Ok(response) => response,
         Err(error) => {
@@ -118,11 +117,6 @@ async fn check_clock(client: &Client, report: &mut Report) -> anyhow::Result<Opt
     }
     report.pass(&format!("the gateway responds at {}", client.endpoint()))?;
     Ok(Some(gateway_time))
-}
-
-fn unix_ms(time: SystemTime) -> UnixMs {
-    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// Reports the findings in `status`.

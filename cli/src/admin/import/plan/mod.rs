@@ -15,8 +15,7 @@ use clap::{ArgGroup, Args};
 use identities::{Identities, Note};
 use serde_json::json;
 use std::path::PathBuf;
-use std::time::SystemTime;
-use ullage_s3_protocol::time::UnixMs;
+use ullage_s3_client::signing::system_time;
 
 /// Options of `ullage admin import plan`.
 #[derive(Debug, Args)]
@@ -44,7 +43,7 @@ pub struct PlanArguments {
 }
 
 pub async fn run(arguments: &PlanArguments, out: Printer) -> anyhow::Result<()> {
-    let mut identities = Identities::new(UnixMs::from_seconds(SystemTime::UNIX_EPOCH.elapsed()?.as_secs()));
+    let mut identities = Identities::new(system_time());
     match (
         &arguments.minio_export,
         &arguments.garage_admin,
