@@ -127,6 +127,12 @@ pub(super) struct RequestFailure {
     pub(super) fault: Fault,
 }
 
+impl From<RequestFailure> for Fault {
+    fn from(failure: RequestFailure) -> Self {
+        failure.fault
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::resolve_endpoint;

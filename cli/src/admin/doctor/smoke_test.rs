@@ -7,10 +7,8 @@ use super::s3::{RequestFailure, S3};
 use super::store::StoreInfo;
 use crate::admin::client::Client;
 use crate::admin::interrupt::Interrupts;
-use anyhow::{Context, bail};
+use anyhow::bail;
 use bytes::Bytes;
-use rand::TryRng;
-use rand::rngs::SysRng;
 use reqwest::{Method, StatusCode};
 use std::time::{Duration, Instant};
 use ullage_admin_api::buckets::ListBuckets;
@@ -40,11 +38,8 @@ pub(super) async fn run(
     report: &mut Report,
 ) -> anyhow::Result<()> {
     let mut interrupts = Interrupts::listen()?;
-    let mut name = [0; SUFFIX_DIGITS / 2];
-    let random = SysRng.try_fill_bytes(&mut name);
-    random.context("cannot get random bytes from the system")?;
+    let name: [u8; SUFFIX_DIGITS / 2] = rand::random();
     let bucket = format!("{PREFIX}{}", hex::encode(name));
-
     let outcome = tokio::select! {
         outcome = tokio::time::timeout(TEST_TIMEOUT, test_objects(s3, &bucket, store_info, report)) => Some(outcome),
         () = interrupts.next() => None,
@@ -96,7 +91,7 @@ async fn test_objects(
     let large = (LARGE, 2 * store_info.chunk_bytes + SMALL_BYTES);
     for (name, length) in [(SMALL, SMALL_BYTES), large] {
         let started = Instant::now();
-        if let Err(fault) = test_object(s3, bucket, name, length).await? {
+        if let Err(fault) = test_object(s3, bucket, name, usize::try_from(length)?).await {
             // Testing the other object would only report the same fault again.
             return report.fail(&fault).map(|()| true);
         }
@@ -108,36 +103,31 @@ async fn test_objects(
     Ok(true)
 }
 
-async fn test_object(s3: &S3, bucket: &str, key: &str, length: u64) -> anyhow::Result<Result<(), Fault>> {
-    let mut content = vec![0; usize::try_from(length)?];
-    let random = SysRng.try_fill_bytes(&mut content);
-    random.context("cannot get random bytes from the system")?;
+async fn test_object(s3: &S3, bucket: &str, key: &str, length: usize) -> Result<(), Fault> {
+    let mut content = vec![0_u8; length];
+    rand::fill(content.as_mut_slice());
     let content = Bytes::from(content);
     let request = |method| Request::new(method, bucket, key);
     let put = request(Method::PUT).payload(Payload::of(content.clone()));
-    let stored = s3.send("cannot store an object", put).await;
-    if let Err(failure) = stored {
-        return Ok(Err(failure.fault));
-    }
+    s3.send("cannot store an object", put).await?;
     let reading = "cannot read the object back";
-    let mut response = match s3.send(reading, request(Method::GET)).await {
-        Ok(response) => response,
-        Err(failure) => return Ok(Err(failure.fault)),
-    };
+    let mut response = s3.send(reading, request(Method::GET)).await?;
     let mut rest = &content[..];
-    loop {
-        match response.chunk().await {
-            Ok(Some(bytes)) => match rest.strip_prefix(bytes.as_ref()) {
-                Some(more) => rest = more,
-                None => return Ok(Err(content_mismatch(s3))),
-            },
-            Ok(None) if rest.is_empty() => break,
-            Ok(None) => return Ok(Err(content_mismatch(s3))),
-            Err(error) => return Ok(Err(s3.fault(reading, &error))),
-        }
+    while let Some(bytes) = response
+        .chunk()
+        .await
+        .map_err(|error| s3.fault(reading, &error))?
+    {
+        rest = rest
+            .strip_prefix(&bytes[..])
+            .ok_or_else(|| content_mismatch(s3))?;
     }
-    let deleted = s3.send("cannot delete the object", request(Method::DELETE)).await;
-    Ok(deleted.map(drop).map_err(|failure| failure.fault))
+    if !rest.is_empty() {
+        return Err(content_mismatch(s3));
+    }
+    s3.send("cannot delete the object", request(Method::DELETE))
+        .await?;
+    Ok(())
 }
 
 fn content_mismatch(s3: &S3) -> Fault {
