@@ -148,7 +148,8 @@ async fn start_and_read(cluster: &mut Cluster, lost_vendor: Option<usize>) -> an
     read_real_object(cluster).await
 }
 
-/// Includes the wait until the preview has counted its objects. Uses the command, because the tests' helper allows less time than a large store needs.
+/// Includes the wait until the preview has counted its objects.
+/// Uses the command, because the tests' helper allows less time than a large store needs.
 async fn accept_and_read(cluster: &Cluster) -> anyhow::Result<()> {
     let accept = [
         "restore",
