@@ -1,12 +1,13 @@
 //! Queries the store before `ullage admin disk init` erases a disk. The disk's own record of its removal is no proof: a restore undoes
 //! later removals, and a store that has lost its metadata may need the backups on the disk.
 
-use super::{Options, endpoint};
+use super::Options;
+use super::vendors::LIST_WITHOUT_PATHS;
 use crate::{BadConfiguration, format_error_chain};
 use anyhow::bail;
 use std::path::Path;
 use ullage_admin_api::status::{GetStatus, Status};
-use ullage_admin_api::vendors::{ListVendors, Vendor};
+use ullage_admin_api::vendors::Vendor;
 use ullage_node::backups::local;
 use ullage_node::disk::{self, identity::Identity};
 
@@ -29,17 +30,10 @@ pub(super) fn confirm(options: &Options, path: &Path, identity: &Identity) -> an
 }
 
 fn query(options: &Options) -> anyhow::Result<(Status, Vec<Vendor>)> {
-    let given = options.access_key.clone().zip(options.secret_key.clone());
-    let credentials = super::credentials::find(given, options.data.as_deref(), false)?;
-    let client = endpoint::find(options, false).client(credentials)?;
-    let client = client.or_else(options.data_client());
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let client = options.client(options.credentials()?)?;
+    let runtime = crate::runtime()?;
     let status = runtime.block_on(client.call(&GetStatus {}))?;
-    let vendors = runtime.block_on(client.call(&ListVendors {
-        device_paths: Some(false),
-    }))?;
+    let vendors = runtime.block_on(client.call(&LIST_WITHOUT_PATHS))?;
     Ok((status, vendors))
 }
 
@@ -50,6 +44,11 @@ fn obstacle(path: &Path, identity: &Identity, status: &Status, vendors: &[Vendor
         .is_some_and(|it| it.cluster != status.cluster)
     {
         return Some("it belongs to another store\nWhat to do: select that store with --data or --endpoint");
+    }
+    if status.is_preview() {
+        return Some(
+            "its store is only the preview of a restore\nWhat to do: run `ullage admin restore status`, and accept the restore first",
+        );
     }
     // The disk may have moved since its removal, so only the end of its vendor's name is known.
     let suffix = identity.id.name_suffix();
@@ -75,4 +74,21 @@ fn obstacle(path: &Path, identity: &Identity, status: &Status, vendors: &[Vendor
         );
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GetStatus, Identity, Path, obstacle};
+    use crate::admin::client::decoded;
+    use serde_json::json;
+
+    #[test]
+    fn preview_cannot_confirm_a_removal() -> anyhow::Result<()> {
+        let identity: Identity = serde_json::from_value(json!({"format": 1, "id": 7, "is_removed": true}))?;
+        let status =
+            decoded::<GetStatus>(json!({"summary": "s", "findings": [{"code": "restore_preview"}]})).typed;
+        let reason = obstacle(Path::new("disk"), &identity, &status, &[]);
+        assert!(reason.is_some_and(|it| it.contains("preview")), "{reason:?}");
+        Ok(())
+    }
 }

@@ -3,12 +3,12 @@
 use super::client::Client;
 use super::names::Names;
 use super::print::Numbers;
+use super::vendors::LIST_WITHOUT_PATHS;
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_admin_api::classes::{Class, ListClasses};
 use ullage_admin_api::fat::{FatChunk, FatCopy, FatObject};
 use ullage_admin_api::redundancy::Redundancy;
-use ullage_admin_api::vendors::ListVendors;
-use ullage_model::units::format_bytes;
+use ullage_model::units::{count, format_bytes};
 
 /// The current state of the store, against which an object's health is evaluated.
 #[derive(Default)]
@@ -36,11 +36,7 @@ impl StoreState {
     async fn fetch(client: &Client, class: &str) -> anyhow::Result<Self> {
         let classes = client.call(&ListClasses {}).await?;
         let class = classes.iter().find(|it| it.name == class);
-        let vendors = client
-            .call(&ListVendors {
-                device_paths: Some(false),
-            })
-            .await?;
+        let vendors = client.call(&LIST_WITHOUT_PATHS).await?;
         let offline = vendors.iter().filter(|vendor| vendor.state != "alive");
         Ok(Self {
             class: class.map(Class::redundancy),
@@ -108,12 +104,9 @@ fn layouts(object: &FatObject, state: &StoreState) -> String {
         let shape = chunk.stripe.as_ref().map(|it| (it.data_shards, it.parity_shards));
         *counts.entry(shape).or_default() += 1;
     }
-    let entries = counts.into_iter().rev().map(|(shape, count)| {
-        let noun = if count == 1 { "chunk" } else { "chunks" };
-        match shape {
-            Some((data, parity)) => format!("{data}+{parity} shards ({count} {noun})"),
-            None => format!("whole copies ({count} {noun})"),
-        }
+    let entries = counts.into_iter().rev().map(|(shape, chunks)| match shape {
+        Some((data, parity)) => format!("{data}+{parity} shards ({})", count(chunks, "chunk")),
+        None => format!("whole copies ({})", count(chunks, "chunk")),
     });
     let class = state
         .class
@@ -156,8 +149,8 @@ fn vendors(object: &FatObject, names: &Names, state: &StoreState) -> String {
     let entries = counts.into_iter().map(|(vendor, (shards, copies))| {
         let name = names.get(&vendor).cloned().unwrap_or_else(|| vendor.to_string());
         let details = [
-            (shards > 0).then(|| format!("{shards} {}", if shards == 1 { "shard" } else { "shards" })),
-            (copies > 0).then(|| format!("{copies} {}", if copies == 1 { "copy" } else { "copies" })),
+            (shards > 0).then(|| count(shards, "shard")),
+            (copies > 0).then(|| count(copies, "copy")),
             state
                 .offline_vendors
                 .contains(&vendor)

@@ -5,20 +5,19 @@ use super::fault::Fault;
 use crate::admin::client::{AdminApiError, Client, Raw};
 use crate::admin::findings;
 use crate::escape;
-use std::time::SystemTime;
 use ullage_admin_api::JsonRequest;
 use ullage_admin_api::classes::ListClasses;
 use ullage_admin_api::status::{GetStatus, Status};
+use ullage_metad::node::DEFAULT_CLASS;
 use ullage_model::health::Code;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
+use ullage_s3_client::signing::system_time;
 use ullage_s3_protocol::time::UnixMs;
 
 /// The maximum clock skew at which the gateway accepts signatures.
 const SKEW_MAX_MS: u64 = 15 * 60 * 1000;
 /// The store counts as full when less than this percentage of its capacity is free.
 const FREE_PERCENT_MIN: u64 = 5;
-/// The class of objects that specify no storage class.
-const DEFAULT_CLASS: &str = "STANDARD";
 
 /// Information about the store that the smoke test needs.
 #[derive(Debug)]
@@ -31,8 +30,8 @@ pub(super) struct StoreInfo {
     pub(super) chunk_bytes: u64,
 }
 
-/// Checks the store through the admin API. Returns `None` if it cannot be queried, in which case no other
-/// check can run.
+/// Checks the store through the admin API. Returns `None` if no other check can run, because the store cannot be
+/// queried, or is the preview of a restore, which neither measures its space nor accepts writes.
 pub(super) async fn inspect(client: &Client, report: &mut Report) -> anyhow::Result<Option<StoreInfo>> {
     let Some(now) = check_clock(client, report).await? else {
         return Ok(None);
@@ -41,6 +40,9 @@ pub(super) async fn inspect(client: &Client, report: &mut Report) -> anyhow::Res
         return Ok(None);
     };
     health(&status, report)?;
+    if status.typed.is_preview() {
+        return Ok(None);
+    }
     free_space(&status, report)?;
     let Some(classes) = get(client, &ListClasses {}, report).await? else {
         return Ok(None);
@@ -82,7 +84,7 @@ async fn get<R: JsonRequest>(
 
 /// Contacts the gateway and compares its clock with the local one. Returns the gateway's time.
 async fn check_clock(client: &Client, report: &mut Report) -> anyhow::Result<Option<UnixMs>> {
-    let local_time = unix_ms(SystemTime::now());
+    let local_time = system_time();
     let response = match client.get_unsigned(ullage_transport::health::READY).await {
         Ok(response) => response,
         Err(error) => {
@@ -115,11 +117,6 @@ async fn check_clock(client: &Client, report: &mut Report) -> anyhow::Result<Opt
     }
     report.pass(&format!("the gateway responds at {}", client.endpoint()))?;
     Ok(Some(gateway_time))
-}
-
-fn unix_ms(time: SystemTime) -> UnixMs {
-    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// Reports the findings in `status`.
@@ -162,12 +159,51 @@ fn free_space(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
             remedy,
         ));
     }
-    let findings = findings::in_status(&status.typed);
-    if findings
-        .iter()
-        .any(|finding| finding.code == Code::SpaceLow.name())
-    {
+    if findings::find(&status.typed, Code::SpaceLow).is_some() {
         return Ok(());
     }
     report.pass(&format!("{percent} % of the capacity is free"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Client, Report, inspect};
+    use serde_json::json;
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+    use ullage_node::credentials::Credentials;
+
+    /// Responds to every request with `body`.
+    fn serve(listener: &TcpListener, body: &str) -> std::io::Result<()> {
+        loop {
+            let (mut stream, _) = listener.accept()?;
+            for line in BufReader::new(&stream).lines() {
+                if line?.is_empty() {
+                    break;
+                }
+            }
+            let length = body.len();
+            write!(
+                stream,
+                "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+            )?;
+        }
+    }
+
+    #[tokio::test]
+    async fn preview_fails_only_with_its_finding() -> anyhow::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let endpoint = listener.local_addr()?.to_string();
+        let client = Client::new(&endpoint, "us-east-1", Credentials::generate()?, None)?;
+        let finding =
+            json!({"code": "restore_preview", "severity": "critical", "unhealthy": true, "cause": "c"});
+        let status = json!({"summary": "read-only preview: c", "findings": [finding]}).to_string();
+        std::thread::spawn(move || serve(&listener, &status));
+
+        let mut report = Report::default();
+        assert!(inspect(&client, &mut report).await?.is_none());
+        assert!(report.has_health);
+        assert_eq!(report.faults, 1, "{report:?}");
+        Ok(())
+    }
 }
