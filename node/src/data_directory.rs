@@ -15,6 +15,8 @@ use ullage_files::{fsync, whole_file};
 /// The copy of the Raft log's high-water mark that is kept outside `metad/`.
 pub const HIGH_WATER_FILE: &str = "metad-high-water";
 pub const ROOT_KEYS_CHECKED_FILE: &str = "root-keys-checked";
+/// Exists while the key that a standalone store has generated has had no metadata, so that an interrupted first start can be repeated.
+pub(crate) const FIRST_START_FILE: &str = "first-start";
 /// Subdirectories in which volumes may be mounted before the first start.
 const VOLUMES: [&str; 4] = ["metad", "vendor", "vendors", "device"];
 
@@ -43,6 +45,8 @@ pub fn reject_foreign_files(root: &Path, configured: &[PathBuf]) -> anyhow::Resu
     }
     let known = [
         "lock",
+        FIRST_START_FILE,
+        "first-start.new",
         "kek",
         "kek.new",
         "credentials",

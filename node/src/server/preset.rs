@@ -10,10 +10,12 @@ use super::vendor_directory::{DirectorySlot, Home};
 use crate::BadConfiguration;
 use crate::backups::local;
 use crate::credentials::Credentials;
+use crate::data_directory::{self, FIRST_START_FILE};
 use crate::direct_agents::DirectAgents;
 use crate::lifecycle::{Services, Stage};
 use crate::secrets::read_keks;
-use crate::services::{metad, signals};
+use crate::services::metad::{self, new_store};
+use crate::services::signals;
 use crate::standalone::agents::{Agents, Opened};
 use crate::standalone::in_process::InProcessMetad;
 use crate::standalone::layout::Layout;
@@ -76,6 +78,10 @@ pub fn run(settings: &Arc<Settings>, notify: &dyn Fn(Notice<'_>)) -> anyhow::Res
     gateway
         .check_files()
         .map_err(|error| BadConfiguration(error.to_string()))?;
+    let mut surroundings = damage::surroundings(&settings.store.data);
+    if surroundings.cluster_data.is_none() {
+        surroundings.cluster_data = new_store::check_standalone(&settings.metad, &settings.store.data)?;
+    }
     let runtime = crate::runtime::start()?;
     // The ports are bound first, so that a port that is in use leaves no new store behind.
     let listeners = runtime.block_on(async {
@@ -91,7 +97,7 @@ pub fn run(settings: &Arc<Settings>, notify: &dyn Fn(Notice<'_>)) -> anyhow::Res
     }
     let root_keys = &layout.credentials.clone();
     let is_open = CancellationToken::new();
-    let parts = parts(settings, layout, listeners, is_open.clone())?;
+    let parts = parts(settings, layout, surroundings, listeners, is_open.clone())?;
     let served = signals::serve_on(runtime, |stop| async move {
         signals::log_hangups("a standalone store reads its settings only when it starts")?;
         let runtime = Handle::current();
@@ -109,6 +115,7 @@ pub fn run(settings: &Arc<Settings>, notify: &dyn Fn(Notice<'_>)) -> anyhow::Res
 fn parts(
     settings: &Arc<Settings>,
     layout: Layout,
+    surroundings: Surroundings,
     listeners: Listeners,
     is_open: CancellationToken,
 ) -> anyhow::Result<Parts> {
@@ -141,7 +148,7 @@ fn parts(
         surroundings: Surroundings {
             kek_keys: local::keys(&read_keks(&layout.kek())?),
             local_vendors: local::readers(found.map(|it| it.devices(root)).unwrap_or_default()),
-            ..damage::surroundings(root)
+            ..surroundings
         },
         roster: None,
         store: Some(Store {
@@ -196,6 +203,7 @@ impl Store {
     async fn prepare(&mut self, services: &mut Services, agents: &Agents) -> anyhow::Result<()> {
         let (settings, layout) = (&*self.settings, &mut self.layout);
         let metad = agents.store.calls.until_running().await;
+        data_directory::remove(&layout.root.join(FIRST_START_FILE))?;
         if !metad.is_preview() {
             vendors::follow_restore(layout, &metad)?;
         }

@@ -1,6 +1,6 @@
 //! Runs the metadata service of a process, and gives it its places in the stop order.
 
-pub mod new_store;
+pub(crate) mod new_store;
 
 use super::signals;
 use crate::lifecycle::{Services, Stage};

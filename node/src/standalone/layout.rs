@@ -5,6 +5,7 @@
 //! DIR/store.toml      vendors, devices and capacity, recorded by the first start
 //! DIR/credentials     root keys (AWS credentials-file format, profile default), mode 0600
 //! DIR/endpoint.toml   admin address and region of the last start, for `ullage admin --data`
+//! DIR/first-start     empty; only until the first start has created the metadata
 //! DIR/kek             key-encryption key, 64 hexadecimal digits, mode 0600
 //! DIR/metad/          the metadata service
 //! DIR/metad-high-water  how far its log was synced, which reveals an older copy of DIR/metad
@@ -16,7 +17,7 @@ use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, Settings, StoreSetti
 use super::topology::StoreTopology;
 use crate::credentials::{CREDENTIALS_FILE, Credentials};
 use crate::data_directory::{
-    create_directories, lock, reject_foreign_files, remove, replace, revoke_group_access,
+    FIRST_START_FILE, create_directories, lock, reject_foreign_files, remove, replace, revoke_group_access,
 };
 use crate::secrets::write_secret;
 use crate::{BadConfiguration, text_file, toml_file};
@@ -51,7 +52,7 @@ impl Layout {
     /// The root key variables are invalid, or the directory is in use or contains unrelated files.
     pub fn check(settings: &Settings) -> anyhow::Result<()> {
         let source = crate::backups::source::from_settings(&settings.metad)?;
-        let (metad, settings) = (&settings.metad, &settings.store);
+        let settings = &settings.store;
         crate::ownership::check(&settings.data, None, Vec::new())?;
         if let Some(given) = Credentials::from_variables(secret)?
             && !Credentials::read(&settings.data.join(CREDENTIALS_FILE)).is_ok_and(|stored| stored == given)
@@ -89,8 +90,7 @@ impl Layout {
             ))),
             _ => super::damage::reject_lost_store(root)?,
         }
-        reject_foreign_files(root, &[])?;
-        Ok(crate::services::metad::new_store::check_standalone(metad, root)?)
+        reject_foreign_files(root, &[])
     }
 
     /// Opens and locks the directory, creating it if necessary. Call [`Self::check`] first.
@@ -117,6 +117,9 @@ impl Layout {
         };
         let kek = root.join("kek");
         if is_new && !kek.exists() {
+            if !restores {
+                replace(&root.join(FIRST_START_FILE), "")?;
+            }
             let temporary = kek.with_extension("new");
             remove(&temporary)?;
             write_secret(&temporary)?;
@@ -129,7 +132,7 @@ impl Layout {
         let layout = Self {
             resumes_metadata: ullage_metad::recover::has_replica(&root.join("metad")),
             root,
-            is_new,
+            is_new: is_new && !restores,
             topology,
             credentials: keys.or(stored).map_or_else(Credentials::generate, Ok)?,
         };

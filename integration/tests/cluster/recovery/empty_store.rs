@@ -6,13 +6,14 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::UNIX_EPOCH;
+use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::nodes::{NODE_PORT, Nodes, root_credentials};
 use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{self, Options, Standalone};
-use ullage_integration::{clients, faults, layout, settle};
+use ullage_integration::{clients, faults, layout, preview, settle};
 use ullage_s3_protocol::time::UnixMs;
 
 const CONFIRM: &str = "--create-store-at";
@@ -132,6 +133,65 @@ async fn saved_kek_creates_no_standalone_store() -> anyhow::Result<()> {
     let time = advised_time(&mut standalone_command(&options, data)?)?;
     options.arguments.push(format!("{CONFIRM}={time}"));
     Standalone::start(options).await?.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn discarded_preview_creates_no_standalone_store() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let backup = directory.path().join("backup").display().to_string();
+    let mut lost = Standalone::start(Options::single()).await?;
+    lost.s3()?.create_bucket(BUCKET).await?;
+    Admin::for_standalone(&lost)?.run(&["backup", &backup])?;
+    lost.stop().await?;
+    let data = directory.path().join("data");
+    fs::create_dir(&data)?;
+    fs::copy(layout::kek(lost.data()), layout::kek(&data))?;
+    let plain = Options::single().at(&data);
+    let mut restoring = plain.clone();
+    restoring.arguments.push(format!("--restore-from={backup}"));
+
+    for is_killed in [false, true] {
+        let mut store = Standalone::start(restoring.clone()).await?;
+        preview::wait(&Admin::for_standalone(&store)?).await?;
+        ensure!(!store.log()?.contains("Created a new store"));
+        match is_killed {
+            true => store.kill()?,
+            false => store.stop().await?,
+        }
+        let output = output_within(&mut standalone_command(&plain, &data)?, ready_deadline())?;
+        let is_refused = String::from_utf8_lossy(&output.stderr).contains("refusing to create an empty");
+        ensure!(!output.status.success() && is_refused, "{output:?}");
+    }
+
+    let mut store = Standalone::start(restoring).await?;
+    preview::accept(&Admin::for_standalone(&store)?).await?;
+    store.stop().await?;
+    let store = Standalone::start(plain).await?;
+    store.s3()?.get(BUCKET, "").await?.expect(200).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_store_repeats_a_failed_first_start_but_not_a_successful_one() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let data = directory.path();
+    let options = Options::single().at(data);
+    // This stops the start after it has generated the key.
+    let obstacle = data.join("store.new");
+    fs::create_dir(&obstacle)?;
+    let output = output_within(&mut standalone_command(&options, data)?, ready_deadline())?;
+    ensure!(
+        !output.status.success() && layout::kek(data).exists(),
+        "{output:?}"
+    );
+    fs::remove_dir(obstacle)?;
+    Standalone::start(options.clone()).await?.stop().await?;
+
+    fs::remove_dir_all(layout::metad(data))?;
+    fs::remove_dir_all(layout::vendors(data))?;
+    ensure_rejected(
+        &mut standalone_command(&options, data)?,
+        "comes from an earlier store",
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,12 +5,11 @@
 //! restore a backup. The operator overrides both checks with `create_store_at`, which expires, so that it cannot be left on.
 
 use crate::BadConfiguration;
-use crate::data_directory::has_files;
+use crate::data_directory::{FIRST_START_FILE, has_files};
 use crate::secrets;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use ullage_files::directory_lock::LOCK_FILE;
 use ullage_files::mounts::missing_volume;
 use ullage_metad::config::MetadFile;
 use ullage_metad::store::{DataDirectory, NO_CLUSTER};
@@ -39,16 +38,22 @@ pub(crate) fn check(settings: &MetadFile) -> Result<Option<PathBuf>, BadConfigur
     Ok(Some(settings.cluster_secret_file.clone()))
 }
 
-/// Checks the directory `root` of a standalone store that does not exist yet.
-pub fn check_standalone(settings: &MetadFile, root: &Path) -> Result<(), BadConfiguration> {
+/// Checks the standalone store in `root`, whose vendors have no data. Returns the file of its key if it may only open existing metadata.
+pub(crate) fn check_standalone(
+    settings: &MetadFile,
+    root: &Path,
+) -> Result<Option<PathBuf>, BadConfiguration> {
     let metadata = root.join("metad");
     check_volume(settings, &metadata)?;
     let kek = root.join("kek");
-    // An interrupted first start has created the lock before the key.
-    if kek.exists() && !root.join(LOCK_FILE).exists() && needs_confirmation(settings)? {
-        return Err(used_secret(&kek, "comes from an earlier store"));
+    if !kek.exists() || root.join(FIRST_START_FILE).exists() || !needs_confirmation(settings)? {
+        return Ok(None);
     }
-    Ok(())
+    // Only the metadata service can tell a store from what a killed preview has left.
+    match has_files(&metadata) {
+        true => Ok(Some(kek)),
+        false => Err(used_secret(&kek, "comes from an earlier store")),
+    }
 }
 
 /// Returns why the node's secret must not create a store, unless this start creates none or is confirmed.
