@@ -61,7 +61,7 @@ secrets:
   # -- Run a job that generates missing Secrets. If false, create them before you install. A deleted KEK or cluster secret is never replaced
   create: true
   cluster:
-    # -- Existing Secret with the cluster secret
+    # -- Existing Secret with the cluster secret. For a new store, generate it with `ullage keygen` at most a day before you install
     existingSecret: ""
     # -- Key within that Secret
     key: cluster-secret

@@ -20,6 +20,7 @@ use ullage_gateway_core::kek::Kek;
 use ullage_model::text;
 use ullage_s3_client::signing::system_time;
 use ullage_s3_protocol::time::UnixMs;
+use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::secret_file;
 use zeroize::Zeroizing;
 
@@ -54,23 +55,23 @@ pub fn create_for_node(file: &Path, root: Option<Credentials>) -> anyhow::Result
     write(file, &[generate_secret()?], &root, false)
 }
 
-/// Returns why the cluster secret in `file` may have had a store, as a predicate. An unreadable file is left for its reader to report.
+/// Returns why the cluster secret in `file` may have had a store, as a predicate. An invalid file is left for its reader to report.
 pub(crate) fn earlier_use(file: &Path) -> Option<String> {
     let text = secret_file::read(&secret_file::locate(file, "cluster_secret")).ok()?;
     if text.contains(USED_MARK.trim_end()) {
         return Some("has had a store".to_owned());
     }
+    ClusterCas::read(file).ok()?;
     let secrets = secret_file::read_named(file, "cluster_secret").ok()?;
     let generated_s = secrets
         .split_whitespace()
         .filter_map(|secret| u64::from_str_radix(secret.get(RANDOM_DIGITS..)?, 16).ok())
         .find(|generated_s| generated_s.abs_diff(system_time().seconds()) > NEW_SECRET_TTL_S)?;
-    if DATES_S.contains(&generated_s) {
-        let time = UnixMs::from_seconds(generated_s).iso8601();
-        return Some(format!("was generated at {time} and may have had a store"));
-    }
-    // Other tools generate single secrets, but a node's file without a date usually comes from release 0.4.0 or earlier.
-    secret_file::is_combined(&text).then(|| "has an unknown age and may have had a store".to_owned())
+    let age = match DATES_S.contains(&generated_s) {
+        true => format!("was generated at {}", UnixMs::from_seconds(generated_s).iso8601()),
+        false => "has an unknown age".to_owned(),
+    };
+    Some(format!("{age} and may have had a store"))
 }
 
 /// Records in `file` that its cluster secret has a store. The file is only appended to, because it may be the only copy of the keys.
@@ -189,13 +190,13 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::{earlier_use, mark_used, write_private, write_secret};
+    use super::{earlier_use, generate_dated_secret, mark_used, write_private, write_secret};
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn mark_keeps_the_secret_readable_in_every_encoding() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
-        let secret = "5a".repeat(32);
+        let secret = generate_dated_secret()?;
         let utf16 = Vec::from_iter(
             format!("\u{feff}{secret}")
                 .encode_utf16()

@@ -66,15 +66,10 @@ export class Cluster implements Target {
     return Cluster.create(async (cluster) => {
       const { folder, network } = cluster;
       // The secrets are in a directory, as in a Pod.
-      const key = () => randomBytes(32).toString("hex");
-      const secrets = {
-        cluster_secret: key(),
-        kek: key(),
-        join_key: key(),
-        root_access_key: cluster.accessKey,
-        root_secret_key: cluster.secretKey,
-      };
-      for (const [name, value] of Object.entries(secrets))
+      for (const key of ["cluster_secret", "kek", "join_key"])
+        execFileSync(BINARY, ["keygen", key], { cwd: folder, stdio: "pipe" });
+      const rootKeys = { root_access_key: cluster.accessKey, root_secret_key: cluster.secretKey };
+      for (const [name, value] of Object.entries(rootKeys))
         writeFileSync(join(folder, name), value, { mode: 0o600 });
       cluster.region = flags.region;
       const port = PORTS.local + 2 * network.number;

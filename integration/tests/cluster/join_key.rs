@@ -205,6 +205,7 @@ fn rejects_cluster_secret_or_short_key_as_join_key() -> anyhow::Result<()> {
                 "127.0.0.1:0",
             ])
             .args(["--peers", "127.0.0.1:1", "--advertise", "127.0.0.1:1"])
+            .arg(crate::create_store_in(0)?)
             .arg("--data")
             .arg(directory.path().join("data"))
             .arg("--cluster-secret-file")

@@ -76,6 +76,28 @@ async fn copy_from_before_the_first_start_is_recognised_by_its_age() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn single_secret_without_a_date_creates_a_cluster_only_with_a_confirmation() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(separate_services(1))?;
+    fs::write(cluster.cluster_secret(), "5a".repeat(32))?;
+    let metad = &mut cluster.metads[0];
+    metad.spawn()?;
+    let status = metad.daemon.wait_exit(ready_deadline()).await?;
+    ensure!(
+        status.code() == Some(2) && metad.daemon.log()?.contains("unknown age"),
+        "{}",
+        metad.daemon.log_tail()
+    );
+
+    metad.arguments.push(crate::create_store_in(0)?);
+    metad.spawn()?;
+    metad.wait_ready(ready_deadline()).await?;
+    metad.kill()?;
+    metad.arguments.pop();
+    metad.spawn()?;
+    metad.wait_ready(ready_deadline()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn interrupted_first_start_of_a_cluster_can_be_repeated() -> anyhow::Result<()> {
     let mut nodes = Nodes::plan(3, None)?;
     let first = &mut nodes.machines[0];
