@@ -87,7 +87,7 @@ async fn serve(
     };
     let result = tokio::select! {
         biased;
-        never = new_store::mark_secret(&settings), if preset.is_none() => match never {},
+        never = new_store::mark_secret(&settings.cluster_secret_file, &surroundings.key_shares), if preset.is_none() => match never {},
         result = server::run(&settings, &environment, stop) => result,
     };
     result.map_err(|error| match error {

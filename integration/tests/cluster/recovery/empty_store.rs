@@ -18,6 +18,7 @@ use ullage_s3_protocol::time::UnixMs;
 
 const CONFIRM: &str = "--create-store-at";
 const HAS_HAD_A_STORE: &str = "has had a store";
+const USED_MARK: &str = "# A store has used this secret.";
 const OBJECT_BYTES: u64 = 300_000;
 const HOUR_S: u64 = 60 * 60;
 
@@ -25,6 +26,7 @@ const HOUR_S: u64 = 60 * 60;
 async fn used_secret_creates_a_store_only_with_a_current_confirmation() -> anyhow::Result<()> {
     let mut store = server()?;
     store.start().await?;
+    wait_until_marked(&store.nodes.secret_file).await?;
     store.lose_data(0)?;
     store.disk(0, 0).replace(Medium::Directory)?;
 
@@ -109,7 +111,9 @@ async fn interrupted_first_start_of_a_cluster_can_be_repeated() -> anyhow::Resul
     })
     .await?;
     first.daemon.kill()?;
-    nodes.start(3).await
+    ensure!(!fs::read_to_string(&nodes.secret_file)?.contains(USED_MARK));
+    nodes.start(3).await?;
+    wait_until_marked(&nodes.secret_file).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,6 +121,7 @@ async fn empty_metadata_nodes_join_their_peers_but_create_no_second_cluster() ->
     let mut cluster = Cluster::start(separate_services(3)).await?;
     let mut ledger = Ledger::create(&cluster.s3(0), 1).await?;
     ledger.put(&cluster.s3(0), OBJECT_BYTES).await?;
+    wait_until_marked(&cluster.cluster_secret()).await?;
 
     for metad in &mut cluster.metads {
         metad.kill()?;
@@ -346,6 +351,17 @@ fn with_fstab_entry(point: &Path) -> anyhow::Result<Vec<String>> {
 
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     faults::run(Command::new("cp").arg("-aT").args([from, to]))
+}
+
+async fn wait_until_marked(secret_file: &Path) -> anyhow::Result<()> {
+    settle::until(ready_deadline(), async || {
+        ensure!(
+            fs::read_to_string(secret_file)?.contains(USED_MARK),
+            "the secret is not marked"
+        );
+        Ok(())
+    })
+    .await
 }
 
 /// Waits until the gateway's `file` names the metadata node on `machine`.

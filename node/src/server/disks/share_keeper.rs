@@ -127,6 +127,8 @@ impl ShareKeeper {
                 until_started(&mut reports).await;
                 last = self.inputs(&mut reports, &mut demands);
                 if let Some(inputs) = last.clone() {
+                    // A new store has marked the file meanwhile.
+                    self.reload_file().await;
                     next_check = Instant::now() + self.update(inputs).await;
                 }
             }

@@ -9,9 +9,9 @@ use crate::data_directory::{FIRST_START_FILE, has_files};
 use crate::secrets;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use ullage_files::mounts::missing_volume;
 use ullage_metad::config::MetadFile;
+use ullage_metad::key_shares::KeyShares;
 use ullage_metad::store::{DataDirectory, NO_CLUSTER};
 use ullage_model::address::is_same;
 use ullage_s3_client::signing::system_time;
@@ -20,8 +20,6 @@ use ullage_s3_protocol::time::human::parse_time_span;
 
 /// How far `create_store_at` may be from the time of the start.
 const CONFIRMATION_TTL_S: u64 = 60 * 60;
-/// A store should not serve before its secret is marked.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Checks a node whose machine has no other data of a store. Returns the file of its secret if it may only join an existing store.
 pub(crate) fn check(settings: &MetadFile) -> Result<Option<PathBuf>, BadConfiguration> {
@@ -66,12 +64,12 @@ pub(crate) fn objection(settings: &MetadFile) -> Result<Option<BadConfiguration>
 }
 
 /// Marks the secret once the node belongs to a store, so that an interrupted first start can be repeated until then. Never returns.
-pub(super) async fn mark_secret(settings: &MetadFile) -> Infallible {
-    let file = &settings.cluster_secret_file;
+/// It must be polled before the replica starts.
+pub(super) async fn mark_secret(file: &Path, shares: &KeyShares) -> Infallible {
     if secrets::earlier_use(file).is_none() {
-        while !has_cluster(&settings.data) {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        // A replica publishes its demand as soon as it has voters, and a preview never does. The wait cannot fail, because `shares` has
+        // a sender.
+        drop(shares.demand.subscribe().wait_for(Option::is_some).await);
         // Most services may only read their secrets.
         if let Err(error) = secrets::mark_used(file) {
             tracing::debug!(%error, "cannot record in the secret file that it has a store");
