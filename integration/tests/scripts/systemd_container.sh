@@ -55,7 +55,9 @@ until ullage admin backup verify /var/lib/ullage-backup/ --key-file /etc/ullage/
 # "Run a server with several disks", as a new store. The third disk is absent at the start, and is later mounted and then replaced.
 systemctl stop ullage-backup-follow
 systemctl stop ullage-node
-rm -r /var/lib/ullage-node
+rm -r /var/lib/ullage-node /node.secret
+ullage keygen --node /node.secret
+install --owner=ullage --mode=600 /node.secret /etc/ullage/
 mkdir /mnt/{a,b,c}
 echo 'LABEL=dead /mnt/c xfs nofail 0 0' >/etc/fstab
 systemctl daemon-reload
