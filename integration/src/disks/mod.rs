@@ -9,7 +9,7 @@ pub use drive::Drive;
 pub use ledger::{BUCKET, Ledger};
 
 use crate::admin_json::{Admin, Finding, Vendor};
-use crate::daemon::ready_deadline;
+use crate::daemon::{ready_deadline, ullage};
 use crate::nodes::{Machine, NODE_PORT, Nodes, PEERS};
 use crate::preview::{self, Report};
 use crate::s3::S3;
@@ -107,6 +107,12 @@ impl DiskStore {
             .push(format!("--disk={}", path.display()));
         self.disks[machine].push(Disk::create(path, medium)?);
         Ok(disk)
+    }
+
+    /// Confirms a blank path with `ullage admin disk init`.
+    pub fn init_disk(&self, machine: usize, disk: usize) -> anyhow::Result<()> {
+        let arguments = ["admin", "disk", "init", "--yes"];
+        faults::run(ullage(&[])?.args(arguments).arg(self.path(machine, disk)))
     }
 
     pub fn set_flag(&mut self, machine: usize, flag: &str, value: impl Display) {

@@ -180,6 +180,7 @@ async fn add_disk_of_a_copy(store: &mut DiskStore, backup: &str) -> anyhow::Resu
 
 fn plan_copy(store: &mut DiskStore, backup: &str, media: &[Medium]) -> anyhow::Result<usize> {
     let copy = store.add_machine(media)?;
+    (0..media.len()).try_for_each(|disk| store.init_disk(copy, disk))?;
     store.remove_flag(copy, "--peers");
     store.set_flag(copy, "--restore-from", backup);
     Ok(copy)

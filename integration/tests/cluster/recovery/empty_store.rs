@@ -6,13 +6,14 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::UNIX_EPOCH;
-use ullage_integration::admin_json::Admin;
+use ullage_integration::admin_json::{Admin, Finding};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::nodes::{NODE_PORT, Nodes, root_credentials};
 use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{self, Options, Standalone};
+use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{clients, faults, layout, preview, settle};
 use ullage_s3_protocol::time::UnixMs;
 
@@ -36,7 +37,7 @@ async fn used_secret_creates_a_store_only_with_a_current_confirmation() -> anyho
     store.kill(0)?;
     ensure!(fs::read_dir(store.path(0, 0))?.count() == 0);
 
-    initialise_disk(&store)?;
+    store.init_disk(0, 0)?;
     ensure_rejected(&mut store.machine(0).command()?, "--restore-from")?;
     let expired = UnixMs::from_seconds(UNIX_EPOCH.elapsed()?.as_secs() - 2 * HOUR_S).iso8601();
     for left_over in ["now", "1m ago", expired.as_str()] {
@@ -53,7 +54,7 @@ async fn used_secret_creates_a_store_only_with_a_current_confirmation() -> anyho
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_from_before_the_first_start_is_recognised_by_its_age() -> anyhow::Result<()> {
     let mut store = server()?;
-    initialise_disk(&store)?;
+    store.init_disk(0, 0)?;
     let file = store.nodes.secret_file.clone();
     let text = fs::read_to_string(&file)?;
     let secret = text
@@ -167,7 +168,6 @@ async fn discarded_preview_creates_no_standalone_store() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let backup = directory.path().join("backup").display().to_string();
     let mut lost = Standalone::start(Options::single()).await?;
-    lost.s3()?.create_bucket(BUCKET).await?;
     Admin::for_standalone(&lost)?.run(&["backup", &backup])?;
     lost.stop().await?;
     let data = directory.path().join("data");
@@ -189,12 +189,7 @@ async fn discarded_preview_creates_no_standalone_store() -> anyhow::Result<()> {
         let is_refused = String::from_utf8_lossy(&output.stderr).contains("refusing to create an empty");
         ensure!(!output.status.success() && is_refused, "{output:?}");
     }
-
-    let mut store = Standalone::start(restoring).await?;
-    preview::accept(&Admin::for_standalone(&store)?).await?;
-    store.stop().await?;
-    let store = Standalone::start(plain).await?;
-    store.s3()?.get(BUCKET, "").await?.expect(200).map(drop)
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -260,6 +255,61 @@ async fn no_service_creates_a_store_on_a_volume_that_is_not_mounted() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restore_starts_without_a_usable_disk_and_finds_one_that_is_mounted_later() -> anyhow::Result<()> {
+    let mut store = server()?;
+    store.set_flag(0, "--metadata-mirror", false);
+    store.start().await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    ledger.put(&store.s3(0), OBJECT_BYTES).await?;
+    wait_for_backup(&store.admin(0))?;
+    store.stop(0).await?;
+    store.lose_data(0)?;
+    store.disk(0, 0).unmount()?;
+
+    store.set_flag(0, "--restore-from", "vendors");
+    store.machine(0).spawn()?;
+    settle::until(settle::deadline(), async || {
+        let report = preview::status(&store.admin(0)).await?;
+        let message = report.message.as_deref().unwrap_or_default();
+        ensure!(message.contains("no vendor has offered a backup"), "{report:?}");
+        Ok(())
+    })
+    .await?;
+    // This fails if the mount point was filled.
+    store.disk(0, 0).mount()?;
+    store.start_and_accept().await?;
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        ledger.check(&store.s3(0)).await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accepted_restore_uses_an_empty_directory_only_after_the_advised_command() -> anyhow::Result<()> {
+    let mut store = server()?;
+    store.start().await?;
+    let admin = store.admin(0);
+    let backup = store.nodes.directory().join("test.ullage-backup");
+    admin.run(&["backup", &backup.to_string_lossy()])?;
+    store.lose_data(0)?;
+    store.disk(0, 0).replace(Medium::Directory)?;
+
+    store.set_flag(0, "--restore-from", backup.display());
+    store.machine(0).spawn()?;
+    preview::accept(&admin).await?;
+    settle::until(settle::deadline(), async || {
+        let findings = admin.findings()?;
+        let is_advised = |it: &Finding| it.code == "disk_unused" && it.next_step.contains("admin disk init");
+        ensure!(findings.iter().any(is_advised), "{findings:?}");
+        Ok(())
+    })
+    .await?;
+    ensure!(fs::read_dir(store.path(0, 0))?.count() == 0);
+    store.init_disk(0, 0)?;
+    store.wait_for_disks(1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn separate_gateway_follows_a_move_and_then_cannot_change_the_original() -> anyhow::Result<()> {
     let mut store = server()?;
     store.start().await?;
@@ -316,14 +366,6 @@ fn separate_services(metads: usize) -> Plan {
         copies: 1,
         ..Plan::default()
     }
-}
-
-fn initialise_disk(store: &DiskStore) -> anyhow::Result<()> {
-    faults::run(
-        ullage(&[])?
-            .args(["admin", "disk", "init", "--yes"])
-            .arg(store.path(0, 0)),
-    )
 }
 
 fn standalone_command(options: &Options, data: &Path) -> anyhow::Result<Command> {

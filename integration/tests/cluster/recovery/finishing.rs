@@ -7,14 +7,13 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use ullage_admin_api::off_site::GetOffSite;
 use ullage_integration::admin_json::{Admin, Finding};
 use ullage_integration::content::Content;
-use ullage_integration::daemon::ullage;
 use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::friend::Friend;
 use ullage_integration::http1::Body;
 use ullage_integration::nodes::NODE_PORT;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::{faults, preview, settle};
+use ullage_integration::{preview, settle};
 use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
@@ -98,7 +97,7 @@ async fn restore_keeps_the_layout_while_listed_disks_have_not_started() -> anyho
     );
     let since = Instant::now();
     wait_without_wrong_advice(&admin, |_| since.elapsed() > VENDOR_TIMEOUT * 3 / 2).await?;
-    (2..4).try_for_each(|disk| init(&store, disk))?;
+    (2..4).try_for_each(|disk| store.init_disk(NEW, disk))?;
 
     delete_lost(&admin, &store.s3(NEW).retrying(Fault::Restore)).await?;
     check_finished(&store, anna, "3+1 shards on 4 disks in 1 machine").await
@@ -202,7 +201,7 @@ async fn burn_and_restore(
     wait_until_off_site(store).await?;
     store.kill(0)?;
     store.add_machine(&vec![Medium::Directory; disks])?;
-    (0..initialised).try_for_each(|disk| init(store, disk))?;
+    (0..initialised).try_for_each(|disk| store.init_disk(NEW, disk))?;
     store.remove_flag(NEW, "--peers");
     store.set_flag(NEW, "--restore-from", "off-site");
     set_timeouts(store, NEW);
@@ -214,11 +213,6 @@ async fn burn_and_restore(
     advice::run(&admin, Code::RestorePreview, commands::RESTORE_STATUS, &[]).await?;
     preview::accept(&admin).await?;
     Ok(admin)
-}
-
-fn init(store: &DiskStore, disk: usize) -> anyhow::Result<()> {
-    let arguments = ["admin", "disk", "init", "--yes"];
-    faults::run(ullage(&[])?.args(arguments).arg(store.path(NEW, disk)))
 }
 
 /// Waits until the findings satisfy `is_done`. None of them may ever concern the burnt disks, or advise another layout.

@@ -141,6 +141,7 @@ async fn disks_of_three_machines_are_restored_on_new_machines() -> anyhow::Resul
     store.wait_for_log(1, HINT).await?;
     store.kill(1)?;
     store.set_flag_on_all("--restore-from", "vendors");
+    (0..2).try_for_each(|disk| store.init_disk(0, disk))?;
     store.start_and_accept().await?;
     check(&mut ledger, &store.s3(0)).await
 }
@@ -158,7 +159,9 @@ async fn single_server_prefers_a_current_mirror_and_restores_the_backup_without_
     // The mount points are not taken for new disks.
     (0..3).try_for_each(|disk| store.disk(0, disk).unmount())?;
     store.machine(0).spawn()?;
-    store.wait_for_log(0, "waiting for a disk").await?;
+    store
+        .wait_for_log(0, "no disk is mounted on the directory")
+        .await?;
     store.kill(0)?;
     (0..3).try_for_each(|disk| store.disk(0, disk).mount())?;
     store.start().await?;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use ullage_files::limits::SPIN_UP_TIMEOUT;
-use ullage_files::mounts::{Kind, Location};
+use ullage_files::mounts::Location;
 use ullage_model::ids::{ClusterId, VendorId};
 use ullage_protocol::machine::{Drives, MachineReport, PathReport, PathState};
 use ullage_transport::cluster_cas::ClusterCas;
@@ -65,10 +65,6 @@ impl Record {
         Ok(record)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.paths.is_empty()
-    }
-
     pub(super) fn lists(&self, path: &Path) -> bool {
         self.paths.contains_key(path)
     }
@@ -89,8 +85,6 @@ pub(in crate::server) struct Roster {
     /// Describes this node. Its `cluster` is the one that the survey presumed, or empty.
     node: StoreRecord,
     may_bootstrap: bool,
-    /// The ordinary directories that the survey has admitted, but not initialised.
-    new_directories: Vec<PathBuf>,
     state: Mutex<State>,
     report: watch::Sender<MachineReport>,
 }
@@ -163,10 +157,6 @@ impl Roster {
                 peers: record.peers.clone(),
             },
             may_bootstrap: survey.may_bootstrap,
-            new_directories: (survey.found.iter().flatten())
-                .filter(|found| found.is_new() && matches!(found.location.kind, Kind::Within(_)))
-                .map(|found| found.path.clone())
-                .collect(),
             state: Mutex::new(State {
                 record,
                 claims: BTreeMap::new(),
@@ -227,11 +217,6 @@ impl Roster {
             record.paths.insert(path.to_owned(), known.unwrap_or(new));
             Ok(())
         })
-    }
-
-    /// Whether `path` may be initialised although nothing is mounted on it.
-    pub(super) fn is_new_directory(&self, path: &Path) -> bool {
-        self.new_directories.iter().any(|new| new == path) && !self.state.lock().record.lists(path)
     }
 
     /// Whether the disk at `path` has run with this data directory before.

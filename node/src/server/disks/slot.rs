@@ -167,16 +167,16 @@ impl DiskSlot {
         let path = self.path().to_owned();
         let is_device = self.is_device;
         let mount = Mount::containing(&path);
-        let is_new_directory = self.roster.is_new_directory(&path);
         // The replica needs the state of the paths for its selection, so the poll cannot wait for that.
         let replica = self.replica.as_ref().filter(|_| self.may_preview);
         let may_write = replica.is_none_or(|replica| replica.until_selected().now_or_never() == Some(false));
-        let initialize = move |mut found: Observation| {
-            found.is_admitted |= is_new_directory;
-            if may_write { found.initialize() } else { Ok(found) }
-        };
         let mut poll = Box::pin(detached::run(path, move |path| {
-            Ok(Observation::read(path.to_owned(), is_device).and_then(initialize))
+            let found = Observation::read(path.to_owned(), is_device);
+            Ok(if may_write {
+                found.and_then(Observation::initialize)
+            } else {
+                found
+            })
         }));
         for tick in 1.. {
             if let Ok(found) = timeout(TICK, &mut poll).await {

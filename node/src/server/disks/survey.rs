@@ -32,13 +32,12 @@ pub(in crate::server) struct Survey {
 impl Survey {
     /// Reads the paths for a command that initialises no disk, and rejects settings that contradict them.
     pub(in crate::server) fn read(config: &NodeConfig, cas: Option<&ClusterCas>) -> anyhow::Result<Self> {
-        let mut survey = Self::admit(config, cas)?;
+        let mut survey = Self::inspect(config, cas)?;
         survey.admit_none();
         Ok(survey)
     }
 
-    /// Like [`Self::read`], but decides which blank paths may be initialised. Writes nothing.
-    fn admit(config: &NodeConfig, cas: Option<&ClusterCas>) -> anyhow::Result<Self> {
+    fn inspect(config: &NodeConfig, cas: Option<&ClusterCas>) -> anyhow::Result<Self> {
         let paths = config
             .disks
             .iter()
@@ -50,7 +49,7 @@ impl Survey {
         // These restores do not depend on the disks, which may all be new.
         let restores_without_disks =
             config.restores && (!config.restores_from_vendors || config.data.join("vendors").exists());
-        let mut survey = Self {
+        let survey = Self {
             found: or_hung(found),
             record: Record::read(&config.data)?,
             cas: cas.map(fingerprints).unwrap_or_default(),
@@ -63,10 +62,14 @@ impl Survey {
         survey.check_unused(config)?;
         survey.check_secret(config)?;
         survey.check_peers(config)?;
-        let has_lost_store = survey.may_bootstrap && (config.restores || secret_objection(config)?.is_some());
-        // A preview leaves a record behind, but initialises no disk.
-        let is_first_start = !Record::exists(&config.data)
-            || (config.may_preview() && survey.record.as_ref().is_some_and(Record::is_empty));
+        Ok(survey)
+    }
+
+    /// Like [`Self::read`], but also initialises the new disks.
+    fn initialize(config: &NodeConfig, cas: Option<&ClusterCas>) -> anyhow::Result<Self> {
+        let mut survey = Self::inspect(config, cas)?;
+        let has_lost_store = survey.may_bootstrap && secret_objection(config)?.is_some();
+        let is_first_start = !Record::exists(&config.data);
         if !has_lost_store && is_first_start && !config.disks.iter().any(|it| config.is_device(&it.path)) {
             admit_directories(&mut survey.found);
         }
@@ -80,20 +83,22 @@ impl Survey {
         {
             survey.admit_none();
         }
+        survey.found = or_hung(detached::run_all(survey.found, |found| found?.initialize())?);
         Ok(survey)
     }
 
-    /// Also initialises the new disks, unless the node may be a preview. A store is not created until a disk is usable, because all may just be unmounted. Returns `None`
-    /// if a signal ends that wait.
+    /// Reads the paths for a start that serves. A store is not created until a disk is usable, because all may just be unmounted. Returns
+    /// `None` if a signal ends that wait.
     pub(in crate::server) fn prepare(
         config: &NodeConfig,
         cas: Option<&ClusterCas>,
     ) -> anyhow::Result<Option<Self>> {
-        let attempt = || match config.may_preview() {
-            true => Self::admit(config, cas),
-            false => Self::admit(config, cas)?.initialize(),
-        };
-        let mut survey = attempt()?;
+        // A restore creates no store and needs no disk. It admits no ordinary directory, even once it is accepted, because the fstab that
+        // would reveal a mount point is often lost together with the metadata.
+        if config.may_preview() {
+            return Self::inspect(config, cas).map(Some);
+        }
+        let mut survey = Self::initialize(config, cas)?;
         if !survey.must_wait() {
             return Ok(Some(survey));
         }
@@ -105,7 +110,7 @@ impl Survey {
         }
         if let Some(objection) = secret_objection(config)? {
             tracing::error!("{objection}");
-        } else if !config.restores {
+        } else {
             tracing::warn!(
                 "if this server had a store, make its disks available first; `disk init` would now create a new store"
             );
@@ -116,7 +121,7 @@ impl Survey {
             signals::log_hangups("the list of disks changes only with a restart")?;
             while stop.run_until_cancelled(tokio::time::sleep(TICK)).await.is_some() {
                 // One more round finds the disks that were mounted or initialised together with the first.
-                let previous = std::mem::replace(&mut survey, attempt()?);
+                let previous = std::mem::replace(&mut survey, Self::initialize(config, cas)?);
                 if !previous.must_wait() && !survey.must_wait() && !stop.is_cancelled() {
                     *result = Some(survey);
                     break;
@@ -175,11 +180,6 @@ impl Survey {
             .iter_mut()
             .flatten()
             .for_each(|it| it.is_admitted = false);
-    }
-
-    fn initialize(mut self) -> anyhow::Result<Self> {
-        self.found = or_hung(detached::run_all(self.found, |found| found?.initialize())?);
-        Ok(self)
     }
 
     fn must_wait(&self) -> bool {
