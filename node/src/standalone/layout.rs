@@ -129,6 +129,8 @@ impl Layout {
         revoke_group_access(&root.join(CREDENTIALS_FILE))?;
         let stored = root.join(CREDENTIALS_FILE);
         let stored = stored.exists().then(|| Credentials::read(&stored)).transpose()?;
+        // This moves the replica aside that an accepted restore replaces, which would otherwise count as resumed.
+        ullage_metad::store::preview::end(&root.join("metad"))?;
         let layout = Self {
             resumes_metadata: ullage_metad::recover::has_replica(&root.join("metad")),
             root,

@@ -1,5 +1,6 @@
 //! A standalone store is restored from `DIR/vendors` and `DIR/kek`, as itself or as a cluster.
 
+use super::bucket::mark_time;
 use super::nodes::{HINT, RESTORE, check, keep_only, write_objects};
 use anyhow::{Context as _, ensure};
 use std::fs;
@@ -143,6 +144,23 @@ async fn start_with_a_wrong_clock_does_not_shorten_a_later_restore() -> anyhow::
     preview::accept(&Admin::for_standalone(&restored)?).await?;
     check(&mut ledger, &restored.s3()?).await?;
     restored.s3()?.get(BUCKET, "later").await?.expect(404).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_over_a_replica_recovers_a_vendor_that_has_only_its_devices() -> anyhow::Result<()> {
+    let seed = seed::announce("restore_over_a_replica_recovers_a_vendor_that_has_only_its_devices");
+    let mut store = Standalone::start(Options::single()).await?;
+    let mut ledger = write_objects(&store.s3()?, seed).await?;
+    let until = mark_time(&Admin::for_standalone(&store)?).await?;
+    store.s3()?.put(BUCKET, "later", Body::Bytes(b"")).await?;
+    store.stop().await?;
+    keep_only(&layout::vendors(store.data()).join("v1"), &["d1"])?;
+
+    let mut options = Options::single().at(store.data());
+    options.arguments = vec![RESTORE.to_owned(), format!("--restore-until={until}")];
+    let restored = Standalone::start(options).await?;
+    preview::accept(&Admin::for_standalone(&restored)?).await?;
+    check(&mut ledger, &restored.s3()?).await
 }
 
 fn restoring(data: &Path) -> Options {
