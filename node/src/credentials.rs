@@ -1,9 +1,7 @@
 //! A pair of access keys, and the files that store one.
 
+use crate::secrets::generate_secret;
 use crate::{BadConfiguration, text_file};
-use anyhow::Context as _;
-use rand::TryRng;
-use rand::rngs::SysRng;
 use std::path::Path;
 use ullage_admin_api::users::SECRET_BYTES_MIN;
 use ullage_transport::secret_file::is_quoted;
@@ -25,15 +23,9 @@ pub struct Credentials {
 impl Credentials {
     /// Generates a random key pair. Fails if the system's random number generator does.
     pub fn generate() -> anyhow::Result<Self> {
-        let (mut access_key, mut secret_key) = ([0; 10], [0; 20]);
-        for bytes in [&mut access_key[..], &mut secret_key[..]] {
-            SysRng
-                .try_fill_bytes(bytes)
-                .context("cannot get random bytes from the system")?;
-        }
         Ok(Self {
-            access_key: hex::encode_upper(access_key),
-            secret_key: hex::encode(secret_key),
+            access_key: generate_secret()?[..20].to_ascii_uppercase(),
+            secret_key: generate_secret()?[..40].to_owned(),
         })
     }
 

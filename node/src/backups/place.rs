@@ -43,14 +43,10 @@ impl Place {
             Self::Bucket(bucket) => return Ok(format!("{self} at {}", bucket.origin)),
             Self::Directory(path) => std::path::absolute(path)?.components().collect(),
         };
-        let read = |file: &str| {
-            crate::text_file::read(Path::new(file))
-                .ok()
-                .filter(|text| !text.is_empty())
-        };
         // Servers often use the same path. A container has no machine ID, and its host name changes when it is replaced.
-        let host = read("/etc/machine-id").and_then(|_| read("/proc/sys/kernel/hostname"));
-        let prefix = host.map(|host| format!("{}:", host.trim())).unwrap_or_default();
+        let has_id = crate::text_file::read(Path::new("/etc/machine-id")).is_ok_and(|id| !id.is_empty());
+        let host = crate::host_name::host_name().filter(|_| has_id);
+        let prefix = host.map(|host| format!("{host}:")).unwrap_or_default();
         Ok(format!("{prefix}{}", path.display()))
     }
 

@@ -37,29 +37,26 @@ pub struct Source {
 pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource>>, BadConfiguration> {
     let until = settings.restore_until.as_deref().map(parse_until).transpose();
     let until = until.map_err(|reason| BadConfiguration(format!("restore_until: {reason}")))?;
+    let Some(location) = settings.restore_from.clone() else {
+        return match until {
+            Some(_) => Err(BadConfiguration("restore_until needs restore_from".to_owned())),
+            None => Ok(None),
+        };
+    };
     // As paths, the directory `vendors/` would equal the keyword.
-    match settings.restore_from.clone() {
-        Some(location) if location.as_os_str() == FromVendors::NAME => Ok(Some(Arc::new(FromVendors {
+    let source: Arc<dyn BackupSource> = match location.to_str() {
+        Some(name @ (FromVendors::NAME | FromVendors::OFF_SITE_NAME | "offsite")) => Arc::new(FromVendors {
             until: until.map(|until| WallTime(until.0)),
-            is_off_site: false,
-        }))),
-        Some(location)
-            if location.as_os_str() == FromVendors::OFF_SITE_NAME || location.as_os_str() == "offsite" =>
-        {
-            Ok(Some(Arc::new(FromVendors {
-                until: until.map(|until| WallTime(until.0)),
-                is_off_site: true,
-            })))
-        }
-        Some(location) => Ok(Some(Arc::new(Source {
+            is_off_site: name != FromVendors::NAME,
+        }),
+        _ => Arc::new(Source {
             location,
             until,
             key_file: settings.restore_key_file.clone(),
             store_keys: Some(Arc::new(SecretFile::new(&settings.cluster_secret_file))),
-        }))),
-        None if until.is_some() => Err(BadConfiguration("restore_until needs restore_from".to_owned())),
-        None => Ok(None),
-    }
+        }),
+    };
+    Ok(Some(source))
 }
 
 /// A relative time would be a new request at every start, also after it has been accepted.

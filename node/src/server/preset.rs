@@ -204,8 +204,11 @@ impl Store {
         let (settings, layout) = (&*self.settings, &mut self.layout);
         let metad = agents.store.calls.until_running().await;
         data_directory::remove(&layout.root.join(FIRST_START_FILE))?;
+        let rows = vendors::registered(&metad)?;
         if !metad.is_preview() {
-            vendors::follow_restore(layout, &metad)?;
+            // A `store.toml` that a restore has recreated lacks the last vendors if their directories are missing.
+            let numbers = rows.iter().filter_map(vendors::number_of);
+            layout.topology.vendors = numbers.fold(layout.topology.vendors, u32::max);
         }
         if !is_new_store(&**metad.rows())? {
             let class = query::class(&**metad.rows(), DEFAULT_CLASS)?;
@@ -218,7 +221,6 @@ impl Store {
         let cluster = metad.cluster();
         let config = |number| agent_config(settings, layout, cluster, number);
         if metad.is_preview() {
-            let rows = vendors::registered(&metad)?;
             drop(metad);
             start_read_only(rows, config, agents, services).await;
             return Ok(());

@@ -25,15 +25,6 @@ use ullage_vendor_agent::{Agent, AgentError, DataDir};
 
 pub(super) const STRANGER: &str = "it contains only a new vendor that never joined the store";
 
-/// Updates `layout`, in case the metadata was restored.
-pub(crate) fn follow_restore(layout: &mut Layout, metad: &Metad) -> anyhow::Result<()> {
-    // A recreated `store.toml` lacks the last vendors if their directories are missing.
-    let rows = registered(metad)?;
-    let numbers = rows.iter().filter_map(number_of);
-    layout.topology.vendors = numbers.fold(layout.topology.vendors, u32::max);
-    Ok(())
-}
-
 /// Returns the number in the name of the vendor and of its directory.
 pub(crate) fn number_of(row: &VendorRow) -> Option<u32> {
     row.name.strip_prefix('v')?.parse().ok()
