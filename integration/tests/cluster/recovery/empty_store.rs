@@ -6,17 +6,20 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::UNIX_EPOCH;
+use ullage_integration::admin_json::{Admin, Finding};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::nodes::{NODE_PORT, Nodes, root_credentials};
 use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{self, Options, Standalone};
-use ullage_integration::{clients, faults, layout, settle};
+use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_integration::{clients, faults, layout, preview, settle};
 use ullage_s3_protocol::time::UnixMs;
 
 const CONFIRM: &str = "--create-store-at";
 const HAS_HAD_A_STORE: &str = "has had a store";
+const USED_MARK: &str = "# A store has used this secret.";
 const OBJECT_BYTES: u64 = 300_000;
 const HOUR_S: u64 = 60 * 60;
 
@@ -24,6 +27,7 @@ const HOUR_S: u64 = 60 * 60;
 async fn used_secret_creates_a_store_only_with_a_current_confirmation() -> anyhow::Result<()> {
     let mut store = server()?;
     store.start().await?;
+    wait_until_marked(&store.nodes.secret_file).await?;
     store.lose_data(0)?;
     store.disk(0, 0).replace(Medium::Directory)?;
 
@@ -33,7 +37,7 @@ async fn used_secret_creates_a_store_only_with_a_current_confirmation() -> anyho
     store.kill(0)?;
     ensure!(fs::read_dir(store.path(0, 0))?.count() == 0);
 
-    initialise_disk(&store)?;
+    store.init_disk(0, 0)?;
     ensure_rejected(&mut store.machine(0).command()?, "--restore-from")?;
     let expired = UnixMs::from_seconds(UNIX_EPOCH.elapsed()?.as_secs() - 2 * HOUR_S).iso8601();
     for left_over in ["now", "1m ago", expired.as_str()] {
@@ -50,7 +54,7 @@ async fn used_secret_creates_a_store_only_with_a_current_confirmation() -> anyho
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_from_before_the_first_start_is_recognised_by_its_age() -> anyhow::Result<()> {
     let mut store = server()?;
-    initialise_disk(&store)?;
+    store.init_disk(0, 0)?;
     let file = store.nodes.secret_file.clone();
     let text = fs::read_to_string(&file)?;
     let secret = text
@@ -75,6 +79,28 @@ async fn copy_from_before_the_first_start_is_recognised_by_its_age() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn single_secret_without_a_date_creates_a_cluster_only_with_a_confirmation() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(separate_services(1))?;
+    fs::write(cluster.cluster_secret(), "5a".repeat(32))?;
+    let metad = &mut cluster.metads[0];
+    metad.spawn()?;
+    let status = metad.daemon.wait_exit(ready_deadline()).await?;
+    ensure!(
+        status.code() == Some(2) && metad.daemon.log()?.contains("unknown age"),
+        "{}",
+        metad.daemon.log_tail()
+    );
+
+    metad.arguments.push(crate::create_store_in(0)?);
+    metad.spawn()?;
+    metad.wait_ready(ready_deadline()).await?;
+    metad.kill()?;
+    metad.arguments.pop();
+    metad.spawn()?;
+    metad.wait_ready(ready_deadline()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn interrupted_first_start_of_a_cluster_can_be_repeated() -> anyhow::Result<()> {
     let mut nodes = Nodes::plan(3, None)?;
     let first = &mut nodes.machines[0];
@@ -86,7 +112,9 @@ async fn interrupted_first_start_of_a_cluster_can_be_repeated() -> anyhow::Resul
     })
     .await?;
     first.daemon.kill()?;
-    nodes.start(3).await
+    ensure!(!fs::read_to_string(&nodes.secret_file)?.contains(USED_MARK));
+    nodes.start(3).await?;
+    wait_until_marked(&nodes.secret_file).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,6 +122,7 @@ async fn empty_metadata_nodes_join_their_peers_but_create_no_second_cluster() ->
     let mut cluster = Cluster::start(separate_services(3)).await?;
     let mut ledger = Ledger::create(&cluster.s3(0), 1).await?;
     ledger.put(&cluster.s3(0), OBJECT_BYTES).await?;
+    wait_until_marked(&cluster.cluster_secret()).await?;
 
     for metad in &mut cluster.metads {
         metad.kill()?;
@@ -135,6 +164,59 @@ async fn saved_kek_creates_no_standalone_store() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn discarded_preview_creates_no_standalone_store() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let backup = directory.path().join("backup").display().to_string();
+    let mut lost = Standalone::start(Options::single()).await?;
+    Admin::for_standalone(&lost)?.run(&["backup", &backup])?;
+    lost.stop().await?;
+    let data = directory.path().join("data");
+    fs::create_dir(&data)?;
+    fs::copy(layout::kek(lost.data()), layout::kek(&data))?;
+    let plain = Options::single().at(&data);
+    let mut restoring = plain.clone();
+    restoring.arguments.push(format!("--restore-from={backup}"));
+
+    for is_killed in [false, true] {
+        let mut store = Standalone::start(restoring.clone()).await?;
+        preview::wait(&Admin::for_standalone(&store)?).await?;
+        ensure!(!store.log()?.contains("Created a new store"));
+        match is_killed {
+            true => store.kill()?,
+            false => store.stop().await?,
+        }
+        let output = output_within(&mut standalone_command(&plain, &data)?, ready_deadline())?;
+        let is_refused = String::from_utf8_lossy(&output.stderr).contains("refusing to create an empty");
+        ensure!(!output.status.success() && is_refused, "{output:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_store_repeats_a_failed_first_start_but_not_a_successful_one() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let data = directory.path();
+    let options = Options::single().at(data);
+    // This stops the start after it has generated the key.
+    let obstacle = data.join("store.new");
+    fs::create_dir(&obstacle)?;
+    let output = output_within(&mut standalone_command(&options, data)?, ready_deadline())?;
+    ensure!(
+        !output.status.success() && layout::kek(data).exists(),
+        "{output:?}"
+    );
+    fs::remove_dir(obstacle)?;
+    Standalone::start(options.clone()).await?.stop().await?;
+
+    fs::remove_dir_all(layout::metad(data))?;
+    fs::remove_dir_all(layout::vendors(data))?;
+    ensure_rejected(
+        &mut standalone_command(&options, data)?,
+        "comes from an earlier store",
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_service_creates_a_store_on_a_volume_that_is_not_mounted() -> anyhow::Result<()> {
     const REFUSAL: &str = "nothing is mounted on";
     if !rustix::process::geteuid().is_root() {
@@ -170,6 +252,61 @@ async fn no_service_creates_a_store_on_a_volume_that_is_not_mounted() -> anyhow:
     let time = advised_time(&mut store.machine(0).command()?)?;
     store.set_flag(0, CONFIRM, time);
     store.start().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_starts_without_a_usable_disk_and_finds_one_that_is_mounted_later() -> anyhow::Result<()> {
+    let mut store = server()?;
+    store.set_flag(0, "--metadata-mirror", false);
+    store.start().await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    ledger.put(&store.s3(0), OBJECT_BYTES).await?;
+    wait_for_backup(&store.admin(0))?;
+    store.stop(0).await?;
+    store.lose_data(0)?;
+    store.disk(0, 0).unmount()?;
+
+    store.set_flag(0, "--restore-from", "vendors");
+    store.machine(0).spawn()?;
+    settle::until(settle::deadline(), async || {
+        let report = preview::status(&store.admin(0)).await?;
+        let message = report.message.as_deref().unwrap_or_default();
+        ensure!(message.contains("no vendor has offered a backup"), "{report:?}");
+        Ok(())
+    })
+    .await?;
+    // This fails if the mount point was filled.
+    store.disk(0, 0).mount()?;
+    store.start_and_accept().await?;
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        ledger.check(&store.s3(0)).await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accepted_restore_uses_an_empty_directory_only_after_the_advised_command() -> anyhow::Result<()> {
+    let mut store = server()?;
+    store.start().await?;
+    let admin = store.admin(0);
+    let backup = store.nodes.directory().join("test.ullage-backup");
+    admin.run(&["backup", &backup.to_string_lossy()])?;
+    store.lose_data(0)?;
+    store.disk(0, 0).replace(Medium::Directory)?;
+
+    store.set_flag(0, "--restore-from", backup.display());
+    store.machine(0).spawn()?;
+    preview::accept(&admin).await?;
+    settle::until(settle::deadline(), async || {
+        let findings = admin.findings()?;
+        let is_advised = |it: &Finding| it.code == "disk_unused" && it.next_step.contains("admin disk init");
+        ensure!(findings.iter().any(is_advised), "{findings:?}");
+        Ok(())
+    })
+    .await?;
+    ensure!(fs::read_dir(store.path(0, 0))?.count() == 0);
+    store.init_disk(0, 0)?;
+    store.wait_for_disks(1).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -231,14 +368,6 @@ fn separate_services(metads: usize) -> Plan {
     }
 }
 
-fn initialise_disk(store: &DiskStore) -> anyhow::Result<()> {
-    faults::run(
-        ullage(&[])?
-            .args(["admin", "disk", "init", "--yes"])
-            .arg(store.path(0, 0)),
-    )
-}
-
 fn standalone_command(options: &Options, data: &Path) -> anyhow::Result<Command> {
     let (s3, admin) = standalone::free_addresses()?;
     standalone::command(options, data, s3, admin)
@@ -264,6 +393,17 @@ fn with_fstab_entry(point: &Path) -> anyhow::Result<Vec<String>> {
 
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     faults::run(Command::new("cp").arg("-aT").args([from, to]))
+}
+
+async fn wait_until_marked(secret_file: &Path) -> anyhow::Result<()> {
+    settle::until(ready_deadline(), async || {
+        ensure!(
+            fs::read_to_string(secret_file)?.contains(USED_MARK),
+            "the secret is not marked"
+        );
+        Ok(())
+    })
+    .await
 }
 
 /// Waits until the gateway's `file` names the metadata node on `machine`.
