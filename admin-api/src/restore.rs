@@ -58,6 +58,8 @@ pub struct Restore {
     pub access: Vec<String>,
     /// The consent that accepting needs.
     pub needs: RestoreNeeds,
+    /// The preview runs on a single node without disks. It suits downloads, but an accepted store could keep no data there.
+    pub lacks_disks: bool,
 }
 
 /// The fields that must be true in a request to accept the preview.
@@ -113,6 +115,7 @@ impl From<RestoreStatus> for Restore {
                 absent: report.absent,
                 later: report.later,
                 access: report.access,
+                lacks_disks: report.lacks_disks,
                 needs: RestoreNeeds {
                     discard_later: report.needs.discard_later,
                     without_absent: report.needs.without_absent,

@@ -1848,6 +1848,8 @@ export interface Restore {
   access: string[];
   /** The ID of the preview. In the state `none`, it is that of the last accepted one. */
   id: string | null;
+  /** The preview runs on a single node without disks. It suits downloads, but an accepted store could keep no data there. */
+  lacks_disks: boolean;
   /** Sentences about what accepting would discard. */
   later: string[];
   /** In the state `loading`, what the node is waiting for. In `preview`, why the last acceptance failed. */

@@ -47,11 +47,13 @@ test("each needed consent is required, and a changed preview clears them", () =>
         ...(await admin(node, "GET", "restore")),
         id: "first",
         absent: [markup],
+        lacks_disks: true,
         needs: { discard_later: true, without_absent: true, widen_access: true },
       };
       await page.route("**/v1/restore", (route) => route.fulfill({ json: report }));
       await follow(page, "Review the restore");
       await see(page, markup);
+      await see(page, "This node has no disks");
       assert.equal(await page.locator("main img").count(), 0);
       const boxes = await page.getByRole("checkbox").all();
       assert.equal(boxes.length, 3);

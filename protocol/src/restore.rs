@@ -62,6 +62,8 @@ pub struct PreviewReport {
     pub needs: Consent,
     /// Why the last attempt to accept it failed.
     pub failure: Option<String>,
+    /// The node is alone and has no disks, so an accepted store could keep no data.
+    pub lacks_disks: bool,
 }
 
 pub use ullage_model::preview::ObjectCounts;

@@ -18,6 +18,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the node may not respond. A standalone store loads all of its metadata before it serves its ports.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
+const WITHOUT_DISKS: &str = "This node has no disks, so use it only to download files. Accepting takes the store and its friends over, and \
+    needs disks. For that, stop the node, and start it again with --disk.";
+
 /// What each flag of `accept` agrees to.
 const FLAG_MEANINGS: [(&str, &str); 3] = [
     (
@@ -258,19 +261,26 @@ fn report(preview: &Restore) -> Vec<String> {
         list("What accepting would discard", &preview.later),
         list("Who would have access", &preview.access),
     ];
+    paragraphs.extend(preview.lacks_disks.then(|| WITHOUT_DISKS.to_owned()));
     let failure = preview.message.as_deref().map(escape::line);
     paragraphs.extend(failure.map(|failure| format!("The last attempt to accept it failed: {failure}")));
     paragraphs
 }
 
 fn next_steps(preview: &Restore) -> Vec<String> {
+    let download = "You can list and download the objects with any S3 client and the root keys.";
+    let stop = "stop the node. That discards only the preview.";
+    if preview.lacks_disks {
+        return vec![format!("{download}\nWhen you have your files, {stop}")];
+    }
     let flags = needs(preview).missing_flags(Consent::default());
     let meanings = FLAG_MEANINGS.iter().filter(|(flag, _)| flags.contains(flag));
     vec![
-        "You can list and download the objects with any S3 client and the root keys.\nIf this is a rehearsal, or not the state that you want, \
-         stop the node. That discards only the preview."
-            .to_owned(),
-        format!("To make this state the store, run:\n  {}", accept_command(preview)),
+        format!("{download}\nIf this is a rehearsal, or not the state that you want, {stop}"),
+        format!(
+            "To make this state the store, run:\n  {}",
+            accept_command(preview)
+        ),
         String::from_iter(meanings.map(|(flag, meaning)| format!("{flag} {meaning}.\n"))),
     ]
 }
@@ -333,6 +343,21 @@ mod tests {
             assert!(text.contains(expected), "{expected:?} is missing from:\n{text}");
         }
         assert!(!text.contains("--discard-later"), "{text}");
+    }
+
+    #[test]
+    fn status_on_a_node_without_disks_advises_downloading_instead_of_accepting() {
+        let preview = Restore {
+            lacks_disks: true,
+            ..preview()
+        };
+        let text = status(&preview).join("\n");
+        assert!(text.contains("list and download the objects"), "{text}");
+        assert!(
+            text.contains("takes the store and its friends over, and needs disks"),
+            "{text}"
+        );
+        assert!(!text.contains("restore accept"), "{text}");
     }
 
     #[test]

@@ -52,6 +52,12 @@ export function Report({ id, report, onAccepted }: Props) {
           The last attempt to accept failed. {messageOf(visibleName(report.message))}
         </Notice>
       )}
+      {report.lacks_disks && (
+        <Notice tone="warn">
+          This node has no disks, so use it only to download files. Accepting takes the store and its friends
+          over, and needs disks. For that, stop the node, and start it again with <code>--disk</code>.
+        </Notice>
+      )}
       <Card title="Preview" description="The store is read-only, and nothing changes until you accept.">
         <KeyValueList
           items={{

@@ -165,7 +165,7 @@ async fn restore_is_complete_only_when_the_gateway_has_left_the_preview() {
     set_preview(&gateway, true).await;
     let expected = json!({
         "state": "preview", "id": "a1b2", "message": null, "source": "the vendors", "time_ms": 8000, "objects": 12, "unreadable_objects": 3,
-        "absent": ["v1 is absent."], "later": [], "access": [],
+        "absent": ["v1 is absent."], "later": [], "access": [], "lacks_disks": false,
         "needs": {"discard_later": false, "without_absent": true, "widen_access": false},
     });
     assert_eq!(status().await, expected);

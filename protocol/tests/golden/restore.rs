@@ -113,6 +113,7 @@ fn report_and_acceptance_of_a_preview() {
             ..Consent::default()
         },
         failure: Some("failure".to_owned()),
+        lacks_disks: true,
     };
     let accepted = Some(report.id.clone());
     check("none", &RestoreStatus::None { accepted });

@@ -67,6 +67,7 @@ async fn serves_only_reads_with_the_root_keys_and_leaves_an_intact_store_unchang
         "{report:?}"
     );
     assert_eq!(admin.json::<Report>(&["restore", "status"])?.id, report.id);
+    ensure!(admin.run(&["restore", "status"])?.contains("restore accept"));
 
     expect_folders(&s3, &["first"]).await?;
     s3.check("films", "large", trees::large()).await?;
@@ -141,6 +142,11 @@ async fn laptop_without_disks_gets_one_folder_back_from_a_friend() -> anyhow::Re
     ensure!(
         report.objects == Some(7) && report.source.as_ref().is_some_and(|it| it.contains("anna")),
         "{report:?}"
+    );
+    let text = store.admin(laptop).run(&["restore", "status"])?;
+    ensure!(
+        text.contains("only to download files") && !text.contains("restore accept"),
+        "{text}"
     );
     let s3 = store.s3(laptop);
     // The friend may not have connected to the gateway yet.

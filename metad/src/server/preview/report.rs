@@ -43,6 +43,9 @@ pub(super) fn build(
         time: header.time_ms,
         source: previewed.source.clone(),
         access: comparison.access.clone(),
+        lacks_disks: is_lone_node_without_disks(metad, restore)
+            && (vendors.iter())
+                .all(|row| row.characteristics.is_off_site() || !present.contains(&row.vendor)),
         ..PreviewReport::default()
     };
     let PreviewReport {
@@ -65,11 +68,14 @@ pub(super) fn build(
         }
     }
     needs.without_absent = !needed.is_empty();
-    absent.extend(about(
-        &needed,
-        "Absent, and may hold data or know a later state",
-        " Mount or start each one, and give friends this server's address. This report is then updated. If you accept without them, the layout is changed to fit the remaining disks.",
-    ));
+    let mut advice =
+        " Mount or start each one, and give friends this server's address. This report is then updated."
+            .to_owned();
+    if needed.iter().any(|row| row.characteristics.disk().is_some()) {
+        advice += " If you accept without them, the layout is changed to fit the remaining disks.";
+    }
+    let predicate = "Absent, and may hold data or know a later state";
+    absent.extend(about(&needed, predicate, &advice));
     absent.extend(about(&gone, "Taken as destroyed", ""));
     absent.extend(about(&mute, "Present, but not serving objects yet", " A disk may still be starting. An agent of release 0.4.0 serves objects only once the restore is accepted."));
 
@@ -112,6 +118,13 @@ pub(super) fn build(
     }
     later.extend(comparison.later.iter().cloned());
     Ok(report)
+}
+
+/// The vendors of a separate metadata service, and those of a standalone store, may still be created after the acceptance.
+fn is_lone_node_without_disks(metad: &Metad, restore: &Restore) -> bool {
+    let surroundings = &metad.config().surroundings;
+    let is_node = surroundings.restart.is_some() && metad.client().is_some();
+    is_node && !restore.has_peers && surroundings.disks.is_none() && surroundings.local_vendors.is_empty()
 }
 
 fn about(vendors: &[&VendorRow], predicate: &str, advice: &str) -> Option<String> {
