@@ -68,7 +68,7 @@ impl<'a> Facts<'a> {
         let lacks_copies = counts.last + counts.degraded > 0;
         let is_copying = old_disks.any(|it| it.holds_copies() && (lacks_copies || it.plan.scan.is_some()));
         Ok(Self {
-            is_restoring: is_copying || leader.history.is_layout_pending,
+            is_restoring: is_copying || leader.history.adaptation.is_some(),
             written_off,
             noun: crate::noun(vendor_rows.iter().map(|(row, _)| row), &leader.machines),
             now: query::cluster_time(rows)?,
@@ -267,8 +267,16 @@ pub struct History {
     pub restore_stage: RestoreStage,
     /// The vendors that have not completed that stage.
     pub unchecked: BTreeSet<VendorId>,
-    /// The restored layout does not fit the disks that have reported, and will be changed unless more do.
-    pub is_layout_pending: bool,
+    pub adaptation: Option<Adaptation>,
+}
+
+/// The change of a restored layout that does not fit the disks that have reported.
+#[derive(Debug)]
+pub struct Adaptation {
+    /// The new rule.
+    pub class: ClassRow,
+    /// How much longer the leader waits for more disks. `None` while it has no disk at all.
+    pub time_left: Option<Duration>,
 }
 
 /// The backup of the metadata on the store's own vendors.

@@ -138,9 +138,7 @@ pub fn report(facts: &Facts<'_>, is_standalone: bool) -> Result<Option<Protectio
     };
     let (leader, disks) = (&facts.leader, DiskState::read_all(facts, &class)?);
     let accepting: Vec<&DiskState<'_>> = disks.iter().filter(|disk| disk.accepts_data).collect();
-    let sites = Vec::from_iter(accepting.iter().map(|disk| disk.site));
-    let installed = Vec::from_iter(disks.iter().map(|disk| disk.site));
-    let written_as = Layout::written(&class, &sites, &installed);
+    let written_as = written_layout(&class, &disks);
     let data = match written_as {
         _ if is_standalone || margins.is_outdated => Tolerated::default(),
         Some(layout) if margins.groups.is_empty() => tolerated_by_new_data(layout, &accepting),
@@ -168,6 +166,14 @@ pub fn report(facts: &Facts<'_>, is_standalone: bool) -> Result<Option<Protectio
             || (leader.key.is_checking && tolerated_by_mirrors(leader) > 0)
             || online().any(|disk| disk.drive == UNREPORTED_DRIVE),
     }))
+}
+
+/// Returns the layout that new chunks of `class` get, or `None` if too few of the `disks` accept data.
+pub(crate) fn written_layout(class: &ClassRow, disks: &[DiskState<'_>]) -> Option<Layout> {
+    let accepting = disks.iter().filter(|disk| disk.accepts_data);
+    let sites = Vec::from_iter(accepting.map(|disk| disk.site));
+    let installed = Vec::from_iter(disks.iter().map(|disk| disk.site));
+    Layout::written(class, &sites, &installed)
 }
 
 /// Returns the default class of a store with disks, once its first layout is set.

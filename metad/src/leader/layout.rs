@@ -4,8 +4,11 @@
 //! it is corrected. A disk that is slow to start therefore never lowers the layout.
 
 use super::leadership::Leadership;
+use crate::node::Metad;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
+use ullage_metad_health::facts::Adaptation;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::layout::{self, Disk, Layout};
@@ -114,24 +117,20 @@ impl Hardware {
     }
 }
 
-/// The new rule of a class whose restored layout does not fit.
-pub(crate) struct Adaptation {
-    pub(crate) class: ClassRow,
-    /// A disk is starting, or fewer machines have reported than the store had.
-    pub(crate) expects_more: bool,
-    pub(crate) has_disks: bool,
-}
-
 /// Returns the next class to change if the restored default layout cannot be placed on the present disks. The classes with the same layout
 /// come first, because the change of the default class ends the adaptation.
+///
+/// The leader cannot know which other machines are about to report. It always waits as long as for the vendors of a new term, and as long
+/// as for an offline disk if it expects more.
 pub(crate) fn adaptation(
+    metad: &Metad,
     leadership: &Leadership,
     rows: &dyn Read,
-    now: MonotonicTime,
 ) -> Result<Option<Adaptation>, StoreError> {
     let Some(restored) = written_off::restored_class(rows)? else {
         return Ok(None);
     };
+    let now = metad.clock().now();
     let hardware = Hardware::read(leadership, rows, now)?;
     let disks = hardware.expected_disks();
     // A disk that has enrolled counts even if its node was started without its path.
@@ -149,9 +148,11 @@ pub(crate) fn adaptation(
         .iter()
         .find_map(|class| Some(layout::recommend(class, &disks)).filter(|new| new != class));
     let lacks_machines = hardware.reports.len() < written_off::get(rows)?.machines;
-    Ok(changed.map(|class| Adaptation {
-        class,
-        expects_more: lacks_machines || hardware.starting_disk().is_some(),
-        has_disks: !disks.is_empty(),
-    }))
+    let wait_ms = match lacks_machines || hardware.starting_disk().is_some() {
+        true => metad.config().lost_after_ms,
+        false => metad.config().dead_ms,
+    };
+    let due = leadership.since + Duration::from_millis(wait_ms);
+    let time_left = (!disks.is_empty()).then(|| due.since(now));
+    Ok(changed.map(|class| Adaptation { class, time_left }))
 }

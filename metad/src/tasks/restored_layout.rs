@@ -1,7 +1,6 @@
 //! Gives a store that was restored onto fewer disks the layout that a new store would get on them.
 //!
-//! The leader cannot know which other machines are about to report. It always waits as long as for the vendors of a new term, and as long
-//! as for an offline disk if it expects more. Only a session can set any layout at format level 9, so the task opens one for each change.
+//! Only a session can set any layout at format level 9, so the task opens one for each change.
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
@@ -34,16 +33,11 @@ impl Task for RestoredLayout {
         }
         self.next_poll = now + POLL_INTERVAL;
         let state = metad.stale();
-        let Some(adaptation) = layout::adaptation(leadership, &state.snapshot(), now)? else {
+        let Some(adaptation) = layout::adaptation(metad, leadership, &state.snapshot())? else {
             return Ok(TaskAction::Idle);
         };
-        let wait_ms = match adaptation.expects_more {
-            true => metad.config().lost_after_ms,
-            false => metad.config().dead_ms,
-        };
-        let is_due = adaptation.has_disks && now >= leadership.since + Duration::from_millis(wait_ms);
         // After a rollback, the FAT does not show which disks the store has.
-        if !is_due || metad.rollback()?.is_some() {
+        if adaptation.time_left != Some(Duration::ZERO) || metad.rollback()?.is_some() {
             return Ok(TaskAction::Idle);
         }
         let class = adaptation.class;

@@ -36,13 +36,9 @@ async fn restore_onto_two_disks_shows_its_progress_and_needs_only_delete_lost() 
     let (mut store, mut anna) = start_with_friend().await?;
     // The restore brings the limit back, so the copying stops after its first chunk.
     store.admin(0).run(&["conversion", "limit", "1B/s"])?;
-    let admin = burn_and_restore(&mut store, &mut anna, 2, 2).await?;
+    let admin = burn_and_restore(&mut store, &mut anna, 2, 2, VENDOR_TIMEOUT).await?;
 
-    let progress = wait_for_progress(&admin, "new writes are protected as 2 copies").await?;
-    ensure!(
-        progress.cause.contains("left to copy back from anna"),
-        "{progress:?}"
-    );
+    wait_for_progress(&admin, "in progress").await?;
     let s3 = store.s3(NEW).retrying(Fault::Restore);
     put(&s3, "new", MIB, "STANDARD").await?;
     admin.run(&["conversion", "limit", "none"])?;
@@ -68,13 +64,28 @@ async fn restore_onto_two_disks_shows_its_progress_and_needs_only_delete_lost() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn status_shows_when_a_restored_layout_will_be_changed() -> anyhow::Result<()> {
+    let (mut store, mut anna) = start_with_friend().await?;
+    let admin = burn_and_restore(&mut store, &mut anna, 2, 2, Duration::from_secs(30 * 60)).await?;
+
+    let progress = wait_for_progress(&admin, "waiting for disks").await?;
+    ensure!(
+        progress.next_step.contains("changed to 2 copies in about 2"),
+        "{progress:?}"
+    );
+    let status = admin.run(&["status", "--all"])?;
+    ensure!(!status.contains("being copied"), "{status}");
+    put(&store.s3(NEW).retrying(Fault::Restore), "new", MIB, "STANDARD").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restore_onto_one_disk_keeps_lost_objects_while_a_friend_is_absent() -> anyhow::Result<()> {
     let (mut store, mut anna) = start_with_friend().await?;
     let mut ben = invite(&store, "ben", 12, "256MiB").await?;
     wait_until_off_site(&store).await?;
     wait_until_off_site(&store).await?;
     ben.daemon.kill()?;
-    let admin = burn_and_restore(&mut store, &mut anna, 1, 1).await?;
+    let admin = burn_and_restore(&mut store, &mut anna, 1, 1, VENDOR_TIMEOUT).await?;
 
     let mut removal = advice::paste(&admin, Code::DataLost, commands::FORCE_REMOVE_VENDOR, &[]).await?;
     let s3 = store.s3(NEW).retrying(Fault::Restore);
@@ -89,11 +100,13 @@ async fn restore_onto_one_disk_keeps_lost_objects_while_a_friend_is_absent() -> 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_keeps_the_layout_while_listed_disks_have_not_started() -> anyhow::Result<()> {
     let (mut store, mut anna) = start_with_friend().await?;
-    let admin = burn_and_restore(&mut store, &mut anna, 4, 2).await?;
+    let admin = burn_and_restore(&mut store, &mut anna, 4, 2, VENDOR_TIMEOUT).await?;
 
-    let progress = wait_for_progress(&admin, "new writes have reduced protection").await?;
+    let progress = wait_for_progress(&admin, "waiting for disks").await?;
     ensure!(
-        progress.next_step.contains("waiting for its machines"),
+        progress
+            .next_step
+            .contains("when enough `--disk` paths have started"),
         "{progress:?}"
     );
     let since = Instant::now();
@@ -133,7 +146,7 @@ async fn delete_lost_keeps_an_object_until_its_offline_disk_is_forgotten() -> an
 /// Starts a server with four disks, whose [`HOME_CLASS`] has one copy.
 async fn start() -> anyhow::Result<DiskStore> {
     let mut store = DiskStore::plan(1, &[Medium::Directory; 4])?.context("directories need no privileges")?;
-    set_timeouts(&mut store, 0);
+    set_timeouts(&mut store, 0, VENDOR_TIMEOUT);
     store.start().await?;
     let admin = store.admin(0);
     admin.wait_until_healthy(settle::deadline()).await?;
@@ -142,9 +155,9 @@ async fn start() -> anyhow::Result<DiskStore> {
     Ok(store)
 }
 
-fn set_timeouts(store: &mut DiskStore, machine: usize) {
+fn set_timeouts(store: &mut DiskStore, machine: usize, timeout: Duration) {
     for flag in ["--vendors-dead-ms", "--vendors-lost-after-ms"] {
-        store.set_flag(machine, flag, VENDOR_TIMEOUT.as_millis());
+        store.set_flag(machine, flag, timeout.as_millis());
     }
 }
 
@@ -198,6 +211,7 @@ async fn burn_and_restore(
     friend: &mut Friend,
     disks: usize,
     initialised: usize,
+    timeout: Duration,
 ) -> anyhow::Result<Admin> {
     wait_until_off_site(store).await?;
     store.kill(0)?;
@@ -205,7 +219,7 @@ async fn burn_and_restore(
     (0..initialised).try_for_each(|disk| init(store, disk))?;
     store.remove_flag(NEW, "--peers");
     store.set_flag(NEW, "--restore-from", "off-site");
-    set_timeouts(store, NEW);
+    set_timeouts(store, NEW, timeout);
     store.machine(NEW).spawn()?;
     let address = format!("{}:{NODE_PORT}", store.machine(NEW).ip);
     friend.run(&["--cluster-address", &address])?;
@@ -248,8 +262,11 @@ async fn wait_without_wrong_advice(
     .await
 }
 
-async fn wait_for_progress(admin: &Admin, writes: &str) -> anyhow::Result<Finding> {
-    let is_expected = |it: &Finding| it.code == "restore_in_progress" && it.cause.ends_with(writes);
+/// Waits until a restore with two working disks has chunks left to copy, and is in this `state`.
+async fn wait_for_progress(admin: &Admin, state: &str) -> anyhow::Result<Finding> {
+    let start = format!("the restore is {state},");
+    let end = "left to copy back from anna; new writes are protected as 2 copies";
+    let is_expected = |it: &Finding| it.cause.starts_with(&start) && it.cause.ends_with(end);
     let findings = wait_without_wrong_advice(admin, |all| all.iter().any(is_expected)).await?;
     findings
         .into_iter()

@@ -62,6 +62,7 @@ pub(super) fn redundancy(facts: &Facts<'_>) -> Findings {
         let is_running = !control.paused && (repair.time_left_ms.is_some() || repair.is_in_flight);
         let progress = match missing {
             _ if is_running => Progress::Running(repair.time_left_ms),
+            _ if history::is_stalled_by_disks(facts) => Progress::AwaitsDisks,
             _ if counts.last > 0 && is_copying_back(facts)? => Progress::CopyingBack,
             _ if is_blocked => Progress::Blocked,
             _ if control.paused => Progress::Paused,

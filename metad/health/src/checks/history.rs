@@ -2,9 +2,9 @@
 
 use super::{Findings, data};
 use crate::facts::{Facts, RestoreStage, Vendor};
-use crate::text::history::{self as text, Awaited, NewWrites, Restore};
+use crate::protection::{DiskState, written_layout};
+use crate::text::history::{self as text, Awaited, Restore};
 use ullage_model::fat::cluster::STANDARD;
-use ullage_model::fat::layout::Layout;
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::{off_site, query, restore, vendor_backup};
@@ -12,7 +12,7 @@ use ullage_model::health::Finding;
 use ullage_model::ids::Epoch;
 use ullage_model::namespace::encryption::kek;
 use ullage_model::store::StoreError;
-use ullage_protocol::machine::DiskState;
+use ullage_protocol::machine::DiskState::{Empty, Missing, Starting};
 
 pub(super) fn rollback(facts: &Facts<'_>) -> Findings {
     let (history, noun) = (&facts.leader.history, facts.noun);
@@ -64,11 +64,17 @@ pub(super) fn restore(facts: &Facts<'_>) -> Findings {
 /// Whether a restore waits for listed disks to come into service, or for its layout to be adapted.
 pub(crate) fn awaits_disks(facts: &Facts<'_>) -> bool {
     let is_any_awaited = facts.leader.disks.iter().any(|disk| match disk.status.state {
-        DiskState::Starting => true,
-        DiskState::Missing | DiskState::Empty => disk.row.is_none(),
+        Starting => true,
+        Missing | Empty => disk.row.is_none(),
         _ => false,
     });
-    facts.is_restoring && (is_any_awaited || facts.leader.history.is_layout_pending)
+    facts.is_restoring && (is_any_awaited || facts.leader.history.adaptation.is_some())
+}
+
+/// Whether the data of a restore cannot be copied yet. Unlike a new write, a chunk is copied only if all its shards can be stored.
+pub(super) fn is_stalled_by_disks(facts: &Facts<'_>) -> bool {
+    let mut impaired = facts.leader.impaired.iter();
+    awaits_disks(facts) && impaired.any(|(class, _)| class.name == STANDARD)
 }
 
 pub(super) fn newer_backup(facts: &Facts<'_>) -> Findings {
@@ -147,23 +153,19 @@ fn in_progress(facts: &Facts<'_>, restore: &Restore) -> Result<Finding, StoreErr
         let off_site = holders.filter(|it| it.row.characteristics.is_off_site());
         friends.extend(off_site.map(|it| it.row.name.as_str()));
     }
-    let impaired = facts
-        .leader
-        .impaired
-        .iter()
-        .find(|(class, _)| class.name == STANDARD);
-    let writes = match (impaired, query::class(facts.rows, STANDARD)?) {
-        (None, Some(class)) => NewWrites::Complete(Layout::of(&class)),
-        (Some((_, outlook)), _) if outlook.is_writable => NewWrites::Reduced,
-        _ => NewWrites::Refused,
+    let mut impaired = facts.leader.impaired.iter();
+    let is_refused = impaired.any(|(class, outlook)| class.name == STANDARD && !outlook.is_writable);
+    let writes = match query::class(facts.rows, STANDARD)? {
+        Some(class) if !is_refused => written_layout(&class, &DiskState::read_all(facts, &class)?),
+        _ => None,
     };
     let chunks = counts.last + counts.degraded;
+    let (is_stalled, adaptation) = (
+        is_stalled_by_disks(facts),
+        facts.leader.history.adaptation.as_ref(),
+    );
     Ok(text::in_progress(
-        chunks,
-        bytes,
-        &friends,
-        writes,
-        awaits_disks(facts),
+        chunks, bytes, &friends, writes, is_stalled, adaptation,
     ))
 }
 

@@ -8,7 +8,7 @@
 
 use super::Findings;
 use crate::facts::Facts;
-use crate::protection::{DiskState, default_class, is_any_starting};
+use crate::protection::{DiskState, default_class, is_any_starting, written_layout};
 use crate::text::classes::{self as text, Change, Rating};
 use crate::text::disks::Narrower;
 use std::collections::BTreeSet;
@@ -78,11 +78,9 @@ pub(super) fn narrower(facts: &Facts<'_>) -> Result<Option<Narrower>, StoreError
     if is_any_starting(facts) || !disks.iter().all(is_running) {
         return Ok(None);
     }
-    let working = || disks.iter().filter(|disk| disk.accepts_data);
-    let sizes = Vec::from_iter(working().map(|disk| disk.with_size(disk.space.capacity)));
-    let sites = Vec::from_iter(working().map(|disk| disk.site));
-    let installed = Vec::from_iter(disks.iter().map(|disk| disk.site));
-    let written = Layout::written(&class, &sites, &installed);
+    let working = disks.iter().filter(|disk| disk.accepts_data);
+    let sizes = Vec::from_iter(working.map(|disk| disk.with_size(disk.space.capacity)));
+    let written = written_layout(&class, &disks);
     let Some(narrow) = written.and_then(|layout| with_zones_of(&class, layout.applied_to(&class))) else {
         return Ok(None);
     };

@@ -17,6 +17,7 @@ use ullage_model::units::{count, format_bytes};
 pub(crate) enum Progress {
     /// With the time left in ms, if it is known.
     Running(Option<u64>),
+    AwaitsDisks,
     CopyingBack,
     Blocked,
     Paused,
@@ -179,6 +180,7 @@ impl Wording {
         match progress {
             Progress::Running(Some(ms)) => format!("they are being {repaired}, {} left", estimate(ms)),
             Progress::Running(None) => format!("they are being {repaired}"),
+            Progress::AwaitsDisks => "copying waits for disks".to_owned(),
             Progress::CopyingBack => "they are being copied back from the friends".to_owned(),
             Progress::Blocked => "repair is blocked".to_owned(),
             Progress::Paused => "repair is paused".to_owned(),

@@ -1,11 +1,11 @@
 //! Findings about rollbacks, restores and recoveries.
 
-use super::{duration, names, time, vendor, when};
+use super::{duration, estimate, names, time, vendor, when};
 use crate::commands::{
-    CONVERSION_STATUS, DELETE_QUARANTINED, FORCE_FORGET_DISK, FORCE_REMOVE_VENDOR, RESTORE_STATUS,
+    CONVERSION_STATUS, DELETE_QUARANTINED, DISKS, FORCE_FORGET_DISK, FORCE_REMOVE_VENDOR, RESTORE_STATUS,
     ROTATE_KEK, SET_OWNER, START_PROBATION,
 };
-use crate::facts::{Dispute, History, RestoreStage};
+use crate::facts::{Adaptation, Dispute, History, RestoreStage};
 use std::time::Duration;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::layout::Layout;
@@ -37,35 +37,35 @@ pub(crate) enum Awaited<'a> {
     Conversion,
 }
 
-/// How the default class stores new objects during a restore.
-#[derive(Clone, Copy)]
-pub(crate) enum NewWrites {
-    Complete(Layout),
-    Reduced,
-    Refused,
-}
-
 findings! {
     fn preview() -> RestorePreview(Cluster) {
         "this is the read-only preview of a restore, which has not been accepted",
         "Run {RESTORE_STATUS}, which shows what it contains and how to accept it."
     }
-    /// The `bytes` on the old disks include parity and lost objects. Without `friends`, the data comes from the other disks.
-    fn in_progress(chunks: u64, bytes: u64, friends: &[&str], writes: NewWrites, awaits_disks: bool) -> RestoreInProgress(Cluster) {
+    /// The `bytes` on the old disks include parity and lost objects. Without `friends`, the data comes from the other disks. `writes` is the
+    /// layout that new objects get.
+    fn in_progress(chunks: u64, bytes: u64, friends: &[&str], writes: Option<Layout>, is_stalled: bool, adaptation: Option<&Adaptation>)
+        -> RestoreInProgress(Cluster) {
         let (work, sources) = match friends.is_empty() {
             true => ("rebuild from the other disks".to_owned(), "disks"),
             false => (format!("copy back from {}", names(friends)), "friends"),
         };
         let left = when(chunks > 0, format!(", with {} (at most {}) left to {work}", count(chunks, "chunk"), format_bytes(bytes)));
         let writes = match writes {
-            NewWrites::Complete(Layout { parity: 0, .. }) => "are stored as 1 copy, which is not protected".to_owned(),
-            NewWrites::Complete(layout) => format!("are protected as {layout}"),
-            NewWrites::Reduced => "have reduced protection".to_owned(),
-            NewWrites::Refused => "are refused".to_owned(),
+            Some(Layout { parity: 0, .. }) => "are stored as 1 copy, which is not protected".to_owned(),
+            Some(layout) => format!("are protected as {layout}"),
+            None => "are refused".to_owned(),
         };
-        let waiting = when(awaits_disks, "The store is waiting for its machines and their `--disk` paths. If its layout does not fit them, it \
-            is changed automatically. ");
-        "the restore is in progress{left}; new writes {writes}",
+        let state = if is_stalled { "waiting for disks" } else { "in progress" };
+        let waiting = match adaptation {
+            Some(Adaptation { class, time_left: Some(wait) }) => format!("The restored layout does not fit these disks. Unless more disks \
+                start, it is changed to {} in {}, and the data is then copied. ", Layout::of(class),
+                estimate(wait.as_secs().saturating_mul(1000))),
+            Some(_) => "The store has no disk, so start a node with `--disk`. ".to_owned(),
+            None => when(is_stalled, format!("The copying begins when enough `--disk` paths have started, and {DISKS} shows them. Remove \
+                the flags of disks that you do not have. ")),
+        };
+        "the restore is {state}{left}; new writes {writes}",
         "{waiting}Keep the {sources} online, and follow any other findings. Objects can be read meanwhile."
     }
     fn rolled_back(row: &RollbackRow, history: &History, is_node: bool, should_restore: bool, noun: &str) -> MetadataRolledBack(Cluster) {
