@@ -259,7 +259,9 @@ pub struct History {
     pub newest_lost_index: Option<u64>,
     /// The leader has the cluster secret, which a restore from the vendors needs.
     pub has_secret: bool,
-    pub has_backup_of_lost_cluster: bool,
+    /// The names of the vendors that hold or know of a backup of another cluster with this secret, by the value of `--restore-from`
+    /// that finds it.
+    pub lost_cluster_backups: BTreeMap<&'static str, BTreeSet<String>>,
     /// If requests fail because most disks have not confirmed the history, the timeout after which the leader continues without them.
     pub unconfirmed_timeout: Option<Duration>,
     /// A vendor that knows of a newer backup than the restored one, and its name.

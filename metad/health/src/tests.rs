@@ -12,6 +12,7 @@ use ullage_model::fat::choice::{self, VendorLoad};
 use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::fat::legacy::ClassRow1;
+use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::off_site::OffSiteRow;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{
@@ -288,6 +289,23 @@ fn vendor_with_another_history_gets_no_advice_to_remove_it() {
         leader.history.disputes = [(forked, Dispute::Fork)].into()
     });
     assert!(has(&report, Code::MetadataHistoryDisputed) && !has(&report, Code::VendorOffline));
+}
+
+#[test]
+fn second_cluster_names_who_has_reported_a_backup_of_the_first() {
+    let report = Store::new::<4>().0.evaluate(&[], |leader, _| {
+        leader.history.rollback = Some(RollbackRow {
+            witness: "a vendor that it does not list".to_owned(),
+            index: 0,
+            replaced_cluster: Some(ClusterId(8)),
+        });
+        leader.history.lost_cluster_backups = [("off-site", ["anna".to_owned()].into())].into();
+    });
+    let advice = &find(&report, Code::MetadataRolledBack).next_step;
+    assert!(
+        advice.contains("by anna, and `--restore-from off-site`") && !advice.contains("from vendors"),
+        "{advice}"
+    );
 }
 
 fn off_site(friend: VendorId, behind_ms: u64) -> Option<OffSiteStatus> {

@@ -118,6 +118,42 @@ async fn restore_keeps_the_layout_while_listed_disks_have_not_started() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn second_store_with_the_same_secret_advises_a_restore_from_the_friend() -> anyhow::Result<()> {
+    let (mut store, mut anna) = start_with_friend().await?;
+    store.kill(0)?;
+    store.add_machine(&[Medium::Directory; 2])?;
+    (0..2).try_for_each(|disk| init(&store, disk))?;
+    store.remove_flag(NEW, "--peers");
+    store.machine(NEW).arguments.push(crate::create_store_in(0)?);
+    store.start_machine(NEW).await?;
+    let address = format!("{}:{NODE_PORT}", store.machine(NEW).ip);
+    anna.run(&["--cluster-address", &address])?;
+    settle::until(settle::deadline(), async || {
+        let advice = store
+            .wait_for_finding(NEW, "metadata_rolled_back")
+            .await?
+            .next_step;
+        ensure!(
+            advice.contains("by anna, and `--restore-from off-site`"),
+            "{advice}"
+        );
+        Ok(())
+    })
+    .await?;
+
+    store.kill(NEW)?;
+    let empty = store.add_machine(&[])?;
+    store.remove_flag(empty, "--peers");
+    store.set_flag(empty, "--restore-from", "off-site");
+    store.machine(empty).spawn()?;
+    let address = format!("{}:{NODE_PORT}", store.machine(empty).ip);
+    anna.run(&["--cluster-address", &address])?;
+    let read = async || store.s3(empty).check(BUCKET, "one", content("one", MIB)).await;
+    preview::wait(&store.admin(empty)).await?;
+    settle::during(Fault::Restore, settle::deadline(), read).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn delete_lost_keeps_an_object_until_its_offline_disk_is_forgotten() -> anyhow::Result<()> {
     let mut store = start().await?;
     let (admin, s3) = (store.admin(0), store.s3(0).retrying(Fault::FailedDisk));

@@ -71,8 +71,8 @@ findings! {
     fn rolled_back(row: &RollbackRow, history: &History, is_node: bool, should_restore: bool, noun: &str) -> MetadataRolledBack(Cluster) {
         let RollbackRow { witness, index, replaced_cluster } = row;
         let cause = match replaced_cluster {
-            Some(cluster) => format!("the metadata nodes started empty and founded a new cluster, but the {noun}s belong to cluster \
-                {cluster}, so no object is served"),
+            Some(cluster) => format!("the metadata nodes started empty and founded a new cluster, but a disk or vendor belongs to cluster \
+                {cluster}, which has the same secret, so no object is served"),
             None => format!("the metadata was rolled back: {witness} has seen committed writes up to log index {index} that the leader does \
                 not have, so no object is served and no copy is deleted"),
         };
@@ -82,10 +82,13 @@ findings! {
         };
         let later = when(is_node, format!(" The {noun}s have seen later writes than the node that is named here, so recover from it only if \
             you know that it was not rolled back."));
+        let backups = String::from_iter(history.lost_cluster_backups.iter().map(|(source, vendors)| format!("A backup was reported by {}, \
+            and `--restore-from {source}` gives a preview of it. ", names(&Vec::from_iter(vendors)))));
         let remedy = match replaced_cluster {
-            Some(_) => format!("Do not empty the {noun}s. Stop all gateways and metadata nodes, and move the new metadata away. Then mount \
-                the original directories, or restore a backup. To start a new cluster instead, give it a new cluster secret in another file, \
-                and keep the old file."),
+            Some(_) => format!("Do not empty any disk or vendor. To return to that cluster, stop all gateways and metadata nodes, and mount \
+                its original directories in place of the new ones. To restore it instead, use an empty `--data`, and no `--disk` that the \
+                new cluster has used. {backups}If you want a new cluster, give it a new cluster secret in another file, and keep the old \
+                file."),
             None if should_restore => format!("Do not erase anything. Start any offline metadata node, because it may have the lost writes. \
                 If this advice remains, stop all metadata nodes, and then start each with `--restore-from vendors` added to its usual \
                 command. That gives a read-only preview, which you can check and accept. It has everything that was backed up, unless the \
@@ -94,9 +97,7 @@ findings! {
                 metadata nodes, and add `--recover-alone` to the command of {survivor}. With a backup, you can restore that instead. A \
                 standalone store can continue without those writes after `ullage standalone --data DIR --accept-loss`. See {GUIDE}."),
         };
-        let backup = when(history.has_backup_of_lost_cluster, format!(" The {noun}s hold a backup, of which `--restore-from vendors` gives a \
-            preview. If only friends have it, follow docs/tasks/lost-server.md instead."));
-        "{cause}", "{remedy}{backup}"
+        "{cause}", "{remedy}"
     }
     fn unconfirmed(timeout: Duration) -> MetadataUnconfirmed(Cluster) {
         let seconds = timeout.as_secs();
