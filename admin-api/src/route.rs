@@ -92,8 +92,7 @@ impl Route {
         let is_periodic = self.name == crate::restore::GetRestore::ROUTE.name
             || self.name == crate::backups::RecordBackupProgress::ROUTE.name
             || self.name == crate::backups::GetBackupKeys::ROUTE.name
-            || self.name == crate::backups::GetBackupLog::ROUTE.name
-            || self.name == crate::restore::GetRestore::ROUTE.name;
+            || self.name == crate::backups::GetBackupLog::ROUTE.name;
         if has_full_rights && is_periodic {
             return false;
         }

@@ -11,7 +11,11 @@ export function RestoreBanner() {
   const [isPreview, setIsPreview] = useState(false);
   // After an error, the last known state remains. The page's own requests report an outage.
   useLoad(
-    async (signal) => setIsPreview((await admin("GET", "restore", { signal })).state !== "none"),
+    async (signal) => {
+      const { state } = await admin("GET", "restore", { signal });
+      // Any store is `loading` while its metadata service starts.
+      if (state !== "loading") setIsPreview(state !== "none");
+    },
     [href(path)],
     { intervalMs: isPreview ? REFRESH_MS : undefined },
   );
