@@ -21,7 +21,7 @@ routes! {
         /// The version ID. The default is the current version.
         version: Option<String> = optional,
         /// Lists only the chunk that begins at this byte. The totals still cover all chunks.
-        offset: Option<u64> = chunk_offset,
+        offset: Option<u64> = byte_offset,
     ) -> PlacementExplanation;
 }
 

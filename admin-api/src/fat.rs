@@ -65,7 +65,7 @@ routes! {
     /// Returns one page of an object's storage proof, signed by its vendors.
     GetProof = GET "/v1/fat/proof", Root, query(
         /// The first byte to prove: 0 by default, or the `next` of the previous page.
-        offset: Option<u64> = proof_offset,
+        offset: Option<u64> = byte_offset,
         /// 64 hexadecimal digits that the caller chooses, which show that the proof is fresh.
         nonce: String = required,
         /// The object's bucket.

@@ -69,12 +69,7 @@ pub(crate) fn backup_place(name: &str, value: Option<&str>) -> Parsed<Option<Str
     })
 }
 
-pub(crate) fn proof_offset(name: &str, value: Option<&str>) -> Parsed<Option<u64>> {
-    let offset = value.map(str::parse).transpose();
-    offset.map_err(|_| InvalidRequest(format!("{name} must be a number of bytes")))
-}
-
-pub(crate) fn chunk_offset(name: &str, value: Option<&str>) -> Parsed<Option<u64>> {
+pub(crate) fn byte_offset(name: &str, value: Option<&str>) -> Parsed<Option<u64>> {
     let offset = value.map(str::parse).transpose();
     offset.map_err(|_| InvalidRequest(format!("{name} must be a number of bytes")))
 }
