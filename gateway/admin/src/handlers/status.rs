@@ -9,6 +9,7 @@ use ullage_admin_api::status::{GetStatus, Status};
 use ullage_admin_api::targets::OutboxStatus;
 use ullage_admin_api::undo::Undo;
 use ullage_admin_api::vendors::SpaceByState;
+use ullage_gateway_core::error::Error;
 use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::query::VendorWithSpace;
 use ullage_model::fat::usable;
@@ -16,9 +17,13 @@ use ullage_model::fat::usable;
 pub(super) const HANDLERS: &[Handler] = &[handler!(GetStatus => status)];
 
 async fn status(call: &Call, _: GetStatus) -> Result<Status> {
+    collect(call).await.map_err(AdminError::from_status_query)
+}
+
+async fn collect(call: &Call) -> std::result::Result<Status, Error> {
     let store = &call.store;
-    let vendors = store.vendors().await.map_err(AdminError::from_status_query)?;
-    let reply = store.status().await.map_err(AdminError::from_status_query)?;
+    let vendors = store.vendors().await?;
+    let reply = store.status().await?;
     let now = reply.cluster_time;
     let mut status = Status {
         s3: call.shared.s3.url(&call.host),
@@ -36,24 +41,15 @@ async fn status(call: &Call, _: GetStatus) -> Result<Status> {
             "repair status is unavailable and is omitted from the cluster status"
         ),
     }
-    let controls = store
-        .move_controls()
-        .await
-        .map_err(AdminError::from_status_query)?;
+    let controls = store.move_controls().await?;
     (status.repair, status.rebalance) = (controls.repair.into(), controls.rebalance.into());
-    let conversion = store.conversion().await.map_err(AdminError::from_status_query)?;
+    let conversion = store.conversion().await?;
     status.conversion = (conversion.state.queued > 0).then(|| conversion.into());
-    let deleted = store
-        .deletion_delay()
-        .await
-        .map_err(AdminError::from_status_query)?;
+    let deleted = store.deletion_delay().await?;
     status.deleted_data = (deleted.delay_ms > 0 || !deleted.vendors.is_empty()).then(|| (&deleted).into());
     let overview = status.upkeep.as_ref();
     status.undo = overview.map(|overview| Undo::new(&deleted, overview.vendor_backup.as_ref()));
-    let lifecycle = store
-        .lifecycle_status()
-        .await
-        .map_err(AdminError::from_status_query)?;
+    let lifecycle = store.lifecycle_status().await?;
     status.lifecycle = lifecycle.map(Into::into);
     status.outbox = OutboxStatus::new(&store.outbox().await?);
     status.inventories = Some(store.inventory_backlog().await?.into());
