@@ -36,6 +36,10 @@ impl LogWriter {
             safe.push_str(if is_style { "\x1b" } else { r"\u001b" });
             safe.push_str(&escape::line(part));
         }
+        // An error has its advice on a second line, which a log entry cannot have.
+        if !self.is_json {
+            safe = safe.replace(r"\nWhat to do:", ". What to do:");
+        }
         safe + "\n"
     }
 
@@ -138,6 +142,16 @@ mod tests {
                 format!("{style}WARN key=ü\\r\\nERROR \\u001b[2J\\u202e\n")
             );
         }
+    }
+
+    #[test]
+    fn advice_of_a_logged_error_continues_its_line() {
+        let writer = LogWriter {
+            is_json: false,
+            has_colours: false,
+        };
+        let line = writer.escaped("ERROR refusing to start\nWhat to do: mount it\n");
+        assert_eq!(line, "ERROR refusing to start. What to do: mount it\n");
     }
 
     #[test]

@@ -8,7 +8,6 @@ use crate::leader::machines::REPORT_TTL;
 use crate::leader::{disks, empty_vendors, layout};
 use crate::node::{DEFAULT_CLASS, Metad};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_metad_health::facts::{Backup, Facts, Gateway, History, HolderLag, Leader, Repair, Seen};
@@ -193,11 +192,15 @@ fn history(
         let awaited = leadership.unchecked_vendors(rows, vendors, restore_stage.search())?;
         unchecked.extend(awaited.iter().map(|row| row.vendor));
     }
-    let is_layout_pending = layout::adaptation(leadership, rows, metad.clock().now())?.is_some();
+    let adaptation = layout::adaptation(metad, leadership, rows)?;
     // Requests wait for that long without failing.
     let is_unconfirmed = !metad.is_witnessed() && leadership.health.started.elapsed() > 2 * GRACE_PERIOD;
     let (rollback, newer_backup) = (metad.rollback()?, metad.newer_backup()?);
     let has_secret = metad.issuing().is_some() || !metad.config().surroundings.kek_keys.is_empty();
+    let mut lost_cluster_backups = BTreeMap::<_, BTreeSet<String>>::new();
+    for (source, name) in metad.vendor_backups.lost_cluster.lock().values().cloned() {
+        lost_cluster_backups.entry(source).or_default().insert(name);
+    }
     let witnesses = leadership.witnesses.lock();
     Ok(History {
         rollback,
@@ -205,15 +208,12 @@ fn history(
         disputes: witnesses.disputing.clone(),
         newest_lost_index: witnesses.newest_lost_index(),
         has_secret,
-        has_backup_of_lost_cluster: metad
-            .vendor_backups
-            .has_found_lost_cluster
-            .load(Ordering::Relaxed),
+        lost_cluster_backups,
         unconfirmed_timeout: is_unconfirmed.then_some(TIMEOUT),
         newer_backup: newer_backup.map(|it| (it.vendor, it.name)),
         restore_stage,
         unchecked,
-        is_layout_pending,
+        adaptation,
     })
 }
 

@@ -11,8 +11,9 @@ use crate::recovery::restore::vendor_replay;
 use crate::store::Seed;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use ullage_model::cluster_time::WallTime;
@@ -30,8 +31,9 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct VendorBackups {
     exchange: Arc<Exchange>,
     newer: Mutex<Option<NewerBackup>>,
-    /// A vendor has a backup of a cluster with this secret whose metadata this node lacks.
-    pub(crate) has_found_lost_cluster: AtomicBool,
+    /// The vendors that hold or know of a backup of a cluster with this secret whose metadata this node lacks. Each has the value of
+    /// `--restore-from` that finds the backup, and its name.
+    pub(crate) lost_cluster: Mutex<BTreeMap<VendorId, (&'static str, String)>>,
 }
 
 /// Evidence that the last restore did not use the newest backup.
@@ -46,7 +48,7 @@ impl VendorBackups {
         Self {
             exchange: Arc::new(Exchange::new(random, &config.surroundings.local_vendors)),
             newer: Mutex::default(),
-            has_found_lost_cluster: AtomicBool::new(false),
+            lost_cluster: Mutex::default(),
         }
     }
 

@@ -2,11 +2,10 @@
 
 use crate::backup::{LOG_TARGET, format_time};
 use crate::node::Metad;
-use std::sync::atomic::Ordering;
 use ullage_model::fat::query;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::vendor_backup::{
-    BackupLeader, BackupOrder, BackupOutcome, BackupPoll, BackupPollReply, MARKS_MAX,
+    BackupKind, BackupLeader, BackupOrder, BackupOutcome, BackupPoll, BackupPollReply, MARKS_MAX,
 };
 
 impl Metad {
@@ -47,11 +46,12 @@ impl Metad {
         Ok(is_empty || rollback.is_some_and(|row| row.replaced_cluster.is_some()))
     }
 
-    /// Requests the vendor's marks, and logs once that they show a backup.
+    /// Requests the vendor's marks, and records once that they show a backup.
     fn look_for_backup(&self, poll: BackupPoll) -> BackupPollReply {
-        let has_found = &self.vendor_backups.has_found_lost_cluster;
+        let found = &self.vendor_backups.lost_cluster;
+        let is_known = found.lock().contains_key(&poll.vendor);
         match poll.finished.map(|finished| finished.result) {
-            _ if has_found.load(Ordering::Relaxed) => {}
+            _ if is_known => {}
             None => {
                 return BackupPollReply::Order {
                     id: self.random(),
@@ -67,12 +67,20 @@ impl Metad {
                     .take(MARKS_MAX)
                     .filter(|mark| mark.cluster != self.cluster() && keys.is_authentic(mark));
                 if let Some(mark) = marks.max_by_key(|mark| mark.time) {
-                    has_found.store(true, Ordering::Relaxed);
-                    tracing::warn!(
-                        target: LOG_TARGET, cluster = %mark.cluster, time = format_time(mark.time),
-                        "this node started empty, but the vendors hold a backup of the metadata. If no metadata node has its data any more, \
-                         start all of them with empty metadata directories and --restore-from vendors"
-                    );
+                    // Only a friend stores point files.
+                    let mut files = listing.files.iter().map(|file| file.name);
+                    let is_friend =
+                        files.any(|name| name.cluster == mark.cluster && name.kind == BackupKind::Point);
+                    let source = if is_friend { "off-site" } else { "vendors" };
+                    let mut found = found.lock();
+                    if found.values().all(|(known, _)| *known != source) {
+                        tracing::warn!(
+                            target: LOG_TARGET, vendor = poll.name, cluster = %mark.cluster, time = format_time(mark.time),
+                            "this node started empty, but a vendor reports a backup of the metadata. If no metadata node has its data any \
+                             more, start all of them with empty metadata directories and --restore-from {source}"
+                        );
+                    }
+                    found.insert(poll.vendor, (source, poll.name));
                 }
             }
             Some(_) => {}
