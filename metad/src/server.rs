@@ -259,7 +259,8 @@ impl Node {
             let (registry, standalone) = (environment.registry, environment.standalone);
             let member = ports.map(|ports| ports.certify(&data, &registry)).transpose()?;
             let mut config = file.node();
-            config.is_preview = environment.surroundings.replica.is_preview();
+            let preview = environment.surroundings.replica.preview();
+            config.is_preview = preview.is_some();
             config.surroundings = environment.surroundings;
             if let Some(standalone) = &standalone {
                 config.first_copies = standalone.first_copies;
@@ -277,7 +278,10 @@ impl Node {
                 registry: &registry,
                 clock: environment.clock,
                 random: &mut *environment.random,
-                group: GroupConfig::from(file),
+                group: GroupConfig {
+                    preview,
+                    ..GroupConfig::from(file)
+                },
                 peers: member.as_ref().map(|member| member.peers(file)),
                 raft_seed: environment.raft_seed,
                 issuing: member.as_ref().map(|member| member.issuer(file)),

@@ -52,6 +52,15 @@ pub struct GroupConfig {
     pub auto_promotion: bool,
     /// Whether this node creates the group if it is the first peer and all peers are empty.
     pub bootstrap: bool,
+    /// Set if the replica is the preview of a restore. It waits for [`crate::Group::found_preview`], and other nodes take it for empty.
+    pub preview: Option<PreviewStart>,
+}
+
+/// What a node that was started for a preview reports to its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PreviewStart {
+    /// It has a replica or a mirror that the preview does not use, and that may have later writes than the backup.
+    pub hides_metadata: bool,
 }
 
 impl Default for GroupConfig {
@@ -70,6 +79,7 @@ impl Default for GroupConfig {
             idle_ms: 5_000,
             auto_promotion: AUTO_PROMOTION_DEFAULT,
             bootstrap: true,
+            preview: None,
         }
     }
 }

@@ -45,8 +45,6 @@ pub(super) struct Core {
     pub(super) receiving: SnapshotReceiveSlot,
     /// The restored state with which the group will start.
     pub(super) restored: Mutex<Option<RestoredState>>,
-    /// See [`crate::recovery::FirstState::Preview`].
-    pub(super) is_preview: bool,
     /// This node was started to found a group alone, from a recovered or restored state. Other nodes must not count it as
     /// empty, even before the recovery has finished.
     pub(super) alone: bool,
@@ -147,7 +145,7 @@ impl Core {
         if peer != Peer::Authenticated(Identity::Metad(head.from)) {
             return Err(PeerError::OtherSender);
         }
-        if head.to != self.me.node || self.is_preview {
+        if head.to != self.me.node || self.config.preview.is_some() {
             return Err(PeerError::OtherNode(self.me.node));
         }
         if head.group != self.me.group {
@@ -174,8 +172,8 @@ impl Core {
     /// Returns this node's identity and its view of the cluster.
     pub(super) async fn who(&self) -> Result<PeerInfo, Error> {
         let identity = self.me.identity();
-        if self.is_preview {
-            return Ok(PeerInfo::of_preview(identity.node, identity.group));
+        if let Some(start) = self.config.preview {
+            return Ok(PeerInfo::of_preview(identity.node, identity.group, start));
         }
         let nodes = self.membership();
         let lost = self.data.cluster_data().map(|_| (super::wire::LOST_ORIGIN, 0));

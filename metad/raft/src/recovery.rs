@@ -20,8 +20,12 @@ pub trait Recovery: Debug + Send + Sync {
         health: Health,
     ) -> Result<Option<Arc<dyn LogMirror>>, Error>;
 
-    /// Decides from which state the group starts. It is called once, before Raft starts.
-    fn first_state<'a>(&'a self, opened: OpenedReplica<'a>) -> BoxFuture<'a, Result<FirstState, Error>>;
+    /// Returns the state of a recovery or of an accepted restore, if this node is to found a group from one. It is called once, before
+    /// Raft starts.
+    fn first_state<'a>(
+        &'a self,
+        opened: OpenedReplica<'a>,
+    ) -> BoxFuture<'a, Result<Option<RestoredState>, Error>>;
 }
 
 /// Copies of the log that are written together with it.
@@ -42,17 +46,6 @@ pub struct OpenedReplica<'a> {
     /// It has neither a log entry nor a state.
     pub is_empty: bool,
     pub states: &'a Arc<States>,
-}
-
-#[derive(Debug, Default)]
-pub enum FirstState {
-    /// The replica's own state, or that of the group that it joins or creates.
-    #[default]
-    Own,
-    /// The state of a recovery or of an accepted restore, from which this node founds a group alone.
-    Restored(Box<RestoredState>),
-    /// The replica is the preview of a restore. It waits for [`crate::Group::found_preview`], and other nodes take it for empty.
-    Preview,
 }
 
 /// What a background task may know of the running replica.

@@ -152,7 +152,7 @@ pub(super) struct IdentifyRequest {
 
 impl PeerInfo {
     /// A preview looks like a node that has lost its metadata, so that no peer joins it or founds a new cluster with it.
-    pub(super) fn of_preview(node: u64, group: u64) -> Self {
+    pub(super) fn of_preview(node: u64, group: u64, start: crate::config::PreviewStart) -> Self {
         Self {
             node,
             cluster: ullage_metad_store::NO_CLUSTER,
@@ -161,15 +161,27 @@ impl PeerInfo {
             leader: None,
             members: Vec::new(),
             origin: LOST_ORIGIN,
-            founded: u64::MAX,
+            founded: match start.hides_metadata {
+                true => PREVIEW_OVER_METADATA,
+                false => PREVIEW,
+            },
         }
     }
 
     /// Whether the node was started for the preview of a restore.
     pub fn is_preview(&self) -> bool {
-        (self.origin, self.founded) == (LOST_ORIGIN, u64::MAX)
+        self.origin == LOST_ORIGIN && matches!(self.founded, PREVIEW | PREVIEW_OVER_METADATA)
+    }
+
+    /// See [`crate::config::PreviewStart::hides_metadata`].
+    pub fn hides_metadata(&self) -> bool {
+        self.is_preview() && self.founded == PREVIEW_OVER_METADATA
     }
 }
+
+/// The values of [`PeerInfo::founded`] for a preview. Release 0.4.0 reads that message, so it cannot get another field.
+const PREVIEW: u64 = u64::MAX;
+const PREVIEW_OVER_METADATA: u64 = u64::MAX - 1;
 
 /// The origin of a node that has lost its metadata, and with it the cluster's id.
 pub(super) const LOST_ORIGIN: u128 = u128::MAX;

@@ -7,8 +7,8 @@ use crate::restore;
 use futures::future::BoxFuture;
 use prometheus::Registry;
 use std::sync::{Arc, OnceLock};
-use ullage_metad_raft::Health;
-use ullage_metad_raft::recovery::{self, FirstState, LogMirror, OpenedReplica};
+use ullage_metad_raft::recovery::{self, LogMirror, OpenedReplica};
+use ullage_metad_raft::{Health, RestoredState};
 use ullage_metad_store::{DataDirectory, Error, LogDatabase};
 use ullage_protocol::machine::MirrorStatus;
 
@@ -85,10 +85,10 @@ impl recovery::Recovery for Recovery {
         Ok(opened.map(|mirrors| Arc::clone(self.mirrors.get_or_init(|| mirrors)) as Arc<dyn LogMirror>))
     }
 
-    fn first_state<'a>(&'a self, opened: OpenedReplica<'a>) -> BoxFuture<'a, Result<FirstState, Error>> {
-        match self.config.is_preview {
-            true => Box::pin(std::future::ready(Ok(FirstState::Preview))),
-            false => Box::pin(restore::first_state(&self.config.local_marks, opened)),
-        }
+    fn first_state<'a>(
+        &'a self,
+        opened: OpenedReplica<'a>,
+    ) -> BoxFuture<'a, Result<Option<RestoredState>, Error>> {
+        Box::pin(restore::first_state(&self.config.local_marks, opened))
     }
 }

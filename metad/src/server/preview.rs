@@ -1,7 +1,7 @@
 //! Runs the preview of a restore, until the operator accepts it or the node no longer needs it.
 //!
 //! The preview is a replica with one voter, in a directory of its own. It runs no background task that changes anything, and its
-//! vendors only serve reads. To its peers it looks empty. It needs a majority of them to be empty or to wait for a preview too, so that
+//! vendors only serve reads. No peer can join it. It needs a majority of them to be empty or to wait for a preview too, so that
 //! it cannot serve an old state beside a running cluster. The first peer that was started for a preview runs it, and the others wait.
 
 mod objects;
@@ -248,6 +248,14 @@ async fn until_accepted(
             .collect();
         let present = restore.present(previewed);
         let mut report = report::build(file, metad, restore, previewed, &nodes, (&present, &readers))?;
+        for (address, node) in &nodes {
+            if node.as_ref().is_some_and(PeerInfo::hides_metadata) {
+                report.needs.discard_later = true;
+                report.later.push(format!(
+                    "The metadata node {address} has metadata that may be later. To see what it has, stop it, and run it with --recover-alone."
+                ));
+            }
+        }
         if let Some(consent) = consent {
             report.failure = match report.needs.refusal(consent) {
                 // A vendor that has just arrived already counts as present.

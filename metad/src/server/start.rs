@@ -10,7 +10,9 @@ use crate::error::Error;
 use crate::history::{
     self, History, Obstacle, Relation, Report, Restore, Source, Verdict, Waited, Witness, evaluate,
 };
+use crate::raft::config::PreviewStart;
 use crate::raft::{MEMBERS, is_recoverable, superseded_by};
+use crate::recover::has_replica;
 use crate::recovery::StoredReplica;
 use crate::store::{DataDirectory, Pace, RECOVERED, preview, quarantine, run_blocking};
 use prometheus::Registry;
@@ -178,7 +180,9 @@ impl<'a> Start<'a> {
                             self.peer_stamps.delete(self.collector.databases.blocks()).await?;
                             return Ok(Outcome::Replaced);
                         }
-                        Loaded::Spared => return Ok(self.preview(verdict)),
+                        Loaded::Spared => {
+                            return Ok(self.preview(verdict, PreviewStart { hides_metadata: true }));
+                        }
                         Loaded::Unusable => {}
                     }
                 }
@@ -189,7 +193,8 @@ impl<'a> Start<'a> {
                             "previewing the backup, because no metadata mirror is current and intact"
                         );
                     }
-                    return Ok(self.preview(verdict));
+                    let hides_metadata = !found.mirrors.is_empty() || self.has_recoverable_replica();
+                    return Ok(self.preview(verdict, PreviewStart { hides_metadata }));
                 }
                 Verdict::Stop(_) if !self.collector.has_peers() => return Err(self.refusal(&found)),
                 Verdict::Stop(Obstacle::Refuted(_)) => {
@@ -250,8 +255,19 @@ impl<'a> Start<'a> {
         }
     }
 
-    fn preview(self, verdict: Verdict) -> Outcome<'a> {
-        self.collector.surroundings.replica.select_none(true);
+    /// One that was superseded or rolled back belongs to another history, and does not count.
+    fn has_recoverable_replica(&self) -> bool {
+        let data = &self.collector.file.data;
+        match &self.state {
+            // It may have lost only its marker.
+            DataState::Empty => DataDirectory::identity_of(data).is_none() && has_replica(data),
+            DataState::Damaged(reason) => is_recoverable(reason),
+            DataState::Intact(_, stored) => !stored.is_stopped,
+        }
+    }
+
+    fn preview(self, verdict: Verdict, start: PreviewStart) -> Outcome<'a> {
+        self.collector.surroundings.replica.select_none(Some(start));
         Outcome::Preview(Box::new(self), verdict)
     }
 
@@ -262,7 +278,7 @@ impl<'a> Start<'a> {
         let replica = &self.collector.surroundings.replica;
         match self.state.stored() {
             Some(stored) => replica.select(&stored.history, stored.history.is_sole_voter),
-            None => replica.select_none(false),
+            None => replica.select_none(None),
         }
         Outcome::Kept
     }
@@ -287,7 +303,7 @@ impl<'a> Start<'a> {
         let replica = &self.collector.surroundings.replica;
         match self.state.stored() {
             Some(stored) => replica.select(&stored.history, false),
-            None => replica.select_none(false),
+            None => replica.select_none(None),
         }
         Ok(Outcome::Replaced)
     }

@@ -2,6 +2,7 @@
 
 mod acceptance;
 mod accidents;
+mod later_states;
 
 use super::bucket::mark_time;
 use super::nodes::directories;

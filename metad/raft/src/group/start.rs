@@ -10,7 +10,7 @@ use crate::link::{AddressBook, Link, LocalNode};
 use crate::log_store::LogStore;
 use crate::network::Network;
 use crate::quorum::Quorum;
-use crate::recovery::{FirstState, OpenedReplica, RunningReplica};
+use crate::recovery::{OpenedReplica, RunningReplica};
 use crate::retention::{LogTrimmer, Retention, cover_purged};
 use crate::rounds::ReadIndexRounds;
 use crate::runtime::{seeded, supervised};
@@ -49,7 +49,7 @@ impl Group {
             let seed = parts.seed;
             let opening: BoxFuture<'_, _> = Box::pin(Self::open(config, parts));
             let group = seeded(seed, opening).await?;
-            if !is_single_node || group.core.is_preview {
+            if !is_single_node || config.preview.is_some() {
                 return Ok(group);
             }
             match group.become_sole_leader(config).await {
@@ -129,14 +129,9 @@ impl Group {
             is_empty: last_entry.is_none() && states.current().raft_row(APPLIED_ROW)?.is_none(),
             states: &states,
         };
-        let first_state = match &recovery {
+        let restored = match &recovery {
             Some(recovery) => recovery.first_state(opened).await?,
-            None => FirstState::Own,
-        };
-        let is_preview = matches!(first_state, FirstState::Preview);
-        let restored = match first_state {
-            FirstState::Restored(state) => Some(*state),
-            FirstState::Own | FirstState::Preview => None,
+            None => None,
         };
         let me = Arc::new(LocalNode::new(identity));
         let idle = Duration::from_millis(config.idle_ms);
@@ -178,7 +173,6 @@ impl Group {
             receiving: SnapshotReceiveSlot::default(),
             alone: restored.is_some(),
             restored: Mutex::new(restored),
-            is_preview,
             membership_lock: tokio::sync::Mutex::default(),
             idle,
             data,
@@ -334,7 +328,7 @@ fn start_tasks(
     );
     spawn("metadata scrub", Box::pin(scrub::run(Arc::clone(core), log)));
     spawn("replica condition", Box::pin(condition::run(Arc::clone(core))));
-    if let Some(peers) = peers.filter(|_| !core.is_preview) {
+    if let Some(peers) = peers.filter(|_| core.config.preview.is_none()) {
         spawn(
             "voter promotion",
             Box::pin(auto_promotion::run(Arc::clone(core), peers.first.clone())),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::watch;
+use ullage_metad_raft::config::PreviewStart;
 use ullage_model::fat::lineage::HistoryPosition;
 use ullage_model::ids::{ClusterId, VendorId};
 
@@ -36,7 +37,7 @@ struct Selection {
     /// As in [`History`].
     unrelated: Range<u64>,
     has_awaited_disks: bool,
-    is_preview: bool,
+    preview: Option<PreviewStart>,
 }
 
 impl Selection {
@@ -125,10 +126,11 @@ impl LocalReplica {
 
     /// Whether the node runs for the preview of a restore, during which its vendors may only read.
     pub fn is_preview(&self) -> bool {
-        self.selection
-            .borrow()
-            .as_ref()
-            .is_some_and(|selection| selection.is_preview)
+        self.preview().is_some()
+    }
+
+    pub fn preview(&self) -> Option<PreviewStart> {
+        self.selection.borrow().as_ref()?.preview
     }
 
     /// Waits until the history is selected, and returns [`Self::is_preview`].
@@ -154,9 +156,9 @@ impl LocalReplica {
     }
 
     /// Lets the disks of a node start that has no metadata, or does not use it.
-    pub fn select_none(&self, is_preview: bool) {
+    pub fn select_none(&self, preview: Option<PreviewStart>) {
         self.selection.send_replace(Some(Selection {
-            is_preview,
+            preview,
             ..Selection::default()
         }));
     }

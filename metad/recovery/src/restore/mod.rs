@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use ullage_files::atomic::AtomicFile;
 use ullage_metad_raft::RestoredState;
-use ullage_metad_raft::recovery::{FirstState, OpenedReplica};
+use ullage_metad_raft::recovery::OpenedReplica;
 use ullage_metad_raft::stored::{APPLIED_ROW, Position, decode, log_id};
 use ullage_metad_store::{Error, RECOVERED, Seed, StateSnapshot, States, run_blocking};
 use ullage_model::cluster_time::WallTime;
@@ -89,15 +89,15 @@ pub fn save(header: &Header, rows: &impl Read, path: &Path) -> Result<(), Error>
 pub(crate) async fn first_state(
     local_marks: &LocalMarks,
     opened: OpenedReplica<'_>,
-) -> Result<FirstState, Error> {
+) -> Result<Option<RestoredState>, Error> {
     let path = opened.data.join(RECOVERED);
     if !path.exists() {
-        return Ok(FirstState::Own);
+        return Ok(None);
     }
     if !opened.is_empty {
         // The node was interrupted after the group had been bootstrapped.
         std::fs::remove_file(&path).map_err(Error::io("remove", &path))?;
-        return Ok(FirstState::Own);
+        return Ok(None);
     }
     let (marks, states) = (Box::pin(local_marks.read()).await, Arc::clone(opened.states));
     let load = move || {
@@ -109,7 +109,7 @@ pub(crate) async fn first_state(
         })
     };
     let state = run_blocking(opened.states.blocks(), load).await??;
-    Ok(FirstState::Restored(Box::new(state)))
+    Ok(Some(state))
 }
 
 fn load_saved(
