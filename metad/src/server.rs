@@ -104,16 +104,6 @@ pub fn run<'a>(
                         failure = None;
                         preview::run(file, environment, Box::pin(start.until_changed(verdict)), &stop)
                             .await?;
-                        // The other services of the process have run in a read-only mode.
-                        if let Some(restart) = next
-                            .surroundings
-                            .restart
-                            .as_ref()
-                            .filter(|_| !stop.is_cancelled())
-                        {
-                            restart.cancel();
-                            stop.cancelled().await;
-                        }
                         next.surroundings.replica.clear();
                         continue;
                     }

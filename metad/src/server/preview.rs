@@ -38,7 +38,8 @@ const RESTART_TIME: Duration = Duration::from_secs(60);
 /// The least time that more vendors get if the backup is not enough, whatever `vendors.dead_ms` is.
 const WAIT_MIN: Duration = Duration::from_secs(10);
 
-/// Returns when the preview has been accepted, `changed` has completed, or `stop` is cancelled.
+/// Returns when the preview has been accepted, `changed` has completed, or `stop` is cancelled. A process with other services is
+/// then stopping, and restarts unless it has received a signal.
 pub(super) async fn run(
     file: &MetadFile,
     environment: &(dyn Fn() -> Result<Environment, Error> + Sync),
@@ -56,6 +57,7 @@ pub(super) async fn run(
         };
         let site = environment.surroundings.mirror_site();
         let startup = environment.surroundings.startup.clone();
+        let restart = environment.surroundings.restart.clone();
         (
             environment.data,
             environment.surroundings.high_water,
@@ -76,6 +78,13 @@ pub(super) async fn run(
         };
         startup.set(Step::Opening);
         drop((restore, metad));
+        // The other services of the process have run in a read-only mode. They stop first, as in any shutdown, because the gateway's last
+        // calls would otherwise wait for their timeouts.
+        let is_final = matches!(result, Ok(End::Final));
+        if let Some(restart) = restart.filter(|_| is_final && !stop.is_cancelled()) {
+            restart.cancel();
+            stop.cancelled().await;
+        }
         node.stop().await;
         preview::end(&file.data)?;
         if result.inspect_err(|_| startup.end())? == End::Final {

@@ -130,6 +130,11 @@ async fn three_nodes_that_are_killed_during_acceptance_keep_their_earlier_metada
 /// Accepts a state that has only the folder `first`, and checks that later writes survive although the flags stay.
 async fn accept_and_restart(store: &mut DiskStore) -> anyhow::Result<()> {
     let accepted = store.start_and_accept().await?;
+    let log = store.log(0)?;
+    ensure!(
+        !log.contains("timed out closing the gateway's session"),
+        "the restart has waited for a timeout: {log}"
+    );
     write_folder(&store.s3(0), "third").await?;
     for loses_data in [false, true, false] {
         store.admin(0).wait_until_healthy(settle::deadline()).await?;
