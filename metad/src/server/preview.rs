@@ -16,13 +16,14 @@ use crate::node::{FIRST_GROUP, Metad};
 use crate::raft::peers::{PeerInfo, identify};
 use crate::recovery::preview::{Previewed, Restore, RestoreCa};
 use crate::recovery::restore;
-use crate::store::{RECOVERED, preview};
+use crate::store::{RECOVERED, preview, track_blocking};
 use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use ullage_model::address;
 use ullage_model::fat::restore::{AcceptedRow, record_acceptance};
 use ullage_model::fat::{query, written_off};
@@ -37,6 +38,7 @@ const ACCESS_TIME: Duration = Duration::from_millis(1500);
 const RESTART_TIME: Duration = Duration::from_secs(60);
 /// The least time that more vendors get if the backup is not enough, whatever `vendors.dead_ms` is.
 const WAIT_MIN: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns when the preview has been accepted, `changed` has completed, or `stop` is cancelled. A process with other services is
 /// then stopping, and restarts unless it has received a signal.
@@ -66,6 +68,7 @@ pub(super) async fn run(
         let mut node = Node::start(&throwaway, environment).await?;
         let metad = Arc::clone(node.metad());
         let restore = prepare(file, &metad, source, site);
+        let blocking = TaskTracker::new();
         let result = tokio::select! {
             biased;
             () = stop.cancelled() => Ok(End::Final),
@@ -74,7 +77,7 @@ pub(super) async fn run(
                 Ok(End::Final)
             }
             never = restore.take_inventories() => match never {},
-            result = Box::pin(build_and_serve(file, &mut node, &restore)) => result,
+            result = track_blocking(&blocking, Box::pin(build_and_serve(file, &mut node, &restore))) => result,
         };
         startup.set(Step::Opening);
         drop((restore, metad));
@@ -86,11 +89,21 @@ pub(super) async fn run(
             stop.cancelled().await;
         }
         node.stop().await;
-        preview::end(&file.data)?;
-        if result.inspect_err(|_| startup.end())? == End::Final {
+        if has_finished(&blocking, stop).await {
+            preview::end(&file.data)?;
+        }
+        if result.inspect_err(|_| startup.end())? == End::Final || stop.is_cancelled() {
             return Ok(());
         }
     }
+}
+
+/// Waits until no thread uses the files of a preview, or the node's own replica. A stopping node does not wait for long, because its next
+/// start deletes the preview.
+async fn has_finished(blocking: &TaskTracker, stop: &CancellationToken) -> bool {
+    blocking.close();
+    stop.run_until_cancelled(blocking.wait()).await.is_some()
+        || timeout(STOP_TIMEOUT, blocking.wait()).await.is_ok()
 }
 
 #[derive(PartialEq, Eq)]

@@ -4,6 +4,11 @@
 use crate::error::Error;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio_util::task::TaskTracker;
+
+tokio::task_local! {
+    static TRACKER: TaskTracker;
+}
 
 /// Runs `work` on the blocking pool, or inline if `blocks` is false.
 ///
@@ -22,9 +27,22 @@ pub async fn run_blocking<T: Send + 'static>(
     result.try_recv().map_err(|error| stopped(&error))
 }
 
+/// Runs `future`, and adds each of its [`run_blocking`] calls to `tracker`. Those continue if the future is dropped, so the caller must
+/// wait for `tracker` before it deletes or reopens their files.
+pub fn track_blocking<F: Future>(
+    tracker: &TaskTracker,
+    future: F,
+) -> impl Future<Output = F::Output> + use<F> {
+    TRACKER.scope(tracker.clone(), future)
+}
+
 /// Not generic, so that tokio's task machinery is compiled once instead of once per caller of [`run_blocking`].
 fn spawn_blocking(work: Box<dyn FnOnce() + Send>) -> JoinHandle<()> {
-    tokio::task::spawn_blocking(work)
+    let tracked = TRACKER.try_with(TaskTracker::token).ok();
+    tokio::task::spawn_blocking(move || {
+        work();
+        drop(tracked);
+    })
 }
 
 fn stopped(error: &dyn std::fmt::Display) -> Error {

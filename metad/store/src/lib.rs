@@ -42,7 +42,7 @@ mod throttled;
 mod tombstones;
 mod verify;
 
-pub use blocking::run_blocking;
+pub use blocking::{run_blocking, track_blocking};
 pub use bulk_load::BulkLoad;
 pub use checksums::Checksums;
 pub use databases::Databases;

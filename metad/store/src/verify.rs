@@ -31,11 +31,11 @@ pub struct Pace {
 
 impl Pace {
     /// Runs `scan` on the blocking pool, and stops it if the future is dropped.
-    pub async fn run<T: Send + 'static>(
+    pub async fn run<T: Send + 'static, E: From<Error> + Send + 'static>(
         mut self,
         blocks: bool,
-        scan: impl FnOnce(&mut Self) -> Result<T, Error> + Send + 'static,
-    ) -> Result<T, Error> {
+        scan: impl FnOnce(&mut Self) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, E> {
         let _guard = self.cancelled.clone().drop_guard();
         super::run_blocking(blocks, move || scan(&mut self)).await?
     }
@@ -53,7 +53,7 @@ impl Pace {
     pub fn step(&mut self) -> Result<(), Error> {
         if self.cancelled.is_cancelled() {
             return Err(Error::Stopped {
-                reason: "the verification was cancelled".to_owned(),
+                reason: "the scan was cancelled".to_owned(),
             });
         }
         if let Some(started) = &mut self.background {

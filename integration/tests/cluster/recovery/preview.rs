@@ -9,9 +9,14 @@ use super::nodes::directories;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::fs;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
 use ullage_admin_api::off_site::GetOffSite;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::Client;
@@ -26,6 +31,8 @@ use ullage_integration::preview::{self, Report};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::{layout, process, settle, trees};
+use ullage_metad::backup::{Encoder, Header, Reader};
+use ullage_model::store::{Change, Column, Memory};
 use ullage_protocol::restore::PREVIEW_REASON;
 
 const BUCKET: &str = "photos";
@@ -33,6 +40,7 @@ const DISKS: usize = 4;
 /// The names and lengths of each folder's objects, sorted: one in the metadata, whole copies, and a stripe.
 const OBJECTS: [(&str, u64); 3] = [("inline", 100), ("small", 40_000), ("striped", 600_000)];
 const PART_BYTES: u64 = 5 << 20;
+const BLOCK_INTERVAL: Duration = Duration::from_millis(10);
 const CONSENTS: [&str; 3] = ["--discard-later", "--without-absent", "--widen-access"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,6 +175,65 @@ async fn laptop_without_disks_gets_one_folder_back_from_a_friend() -> anyhow::Re
     store.start_machine(0).await?;
     write_folder(&store.s3(0), "third").await?;
     wait_until_off_site(&store.admin(0)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_stops_replaying_an_external_backup_when_an_earlier_peer_takes_over() -> anyhow::Result<()> {
+    let mut store = start(3, 1).await?;
+    let [backup, pipe] =
+        ["real", "endless"].map(|name| store.nodes.directory().join(format!("{name}.ullage-backup")));
+    let bytes = store.admin(0).plain_backup()?;
+    fs::write(&backup, &bytes)?;
+    (0..3).try_for_each(|machine| store.lose_data(machine))?;
+    store.set_flag_on_all("--restore-from", backup.display());
+    store.set_flag(1, "--restore-from", pipe.display());
+    ensure!(Command::new("mkfifo").arg(&pipe).status()?.success());
+    let header = Reader::open(bytes.as_slice())?.header().clone();
+    let is_open = Arc::new(AtomicBool::new(false));
+    let has_opened = Arc::clone(&is_open);
+    let writer = std::thread::spawn(move || write_endless_backup(&pipe, header, &has_opened));
+
+    store.machine(1).spawn()?;
+    store.machine(2).spawn()?;
+    settle::until(settle::deadline(), async || {
+        ensure!(is_open.load(Ordering::Relaxed), "the replay has not begun");
+        Ok(())
+    })
+    .await?;
+    ensure!(!writer.is_finished(), "the replay has ended too early");
+    store.machine(0).spawn()?;
+    settle::until(settle::deadline(), async || {
+        ensure!(writer.is_finished(), "the replay continues");
+        Ok(())
+    })
+    .await?;
+    let Err(error) = writer.join().ok().context("the writer has panicked")?;
+    assert_eq!(error.kind(), io::ErrorKind::BrokenPipe);
+
+    preview::wait(&store.admin(0)).await?;
+    ensure!(!store.machine(1).daemon.has_exited()?, "{}", store.log(1)?);
+    store.start_and_accept().await?;
+    expect_folders(&store.s3(1), &["first"]).await
+}
+
+/// Writes `header` to `pipe`, and then repeats one block of rows until the reader closes it.
+fn write_endless_backup(pipe: &Path, header: Header, is_open: &AtomicBool) -> io::Result<Infallible> {
+    let mut rows = Memory::default();
+    rows.apply([Change {
+        column: Column::System,
+        key: "filler".into(),
+        value: Some("filler".into()),
+    }]);
+    let mut encoder = Encoder::new(header);
+    let start = encoder.next_block(&rows)?.unwrap_or_default();
+    let block = encoder.next_block(&rows)?.unwrap_or_default();
+    let mut pipe = fs::File::options().write(true).open(pipe)?;
+    pipe.write_all(&start)?;
+    is_open.store(true, Ordering::Relaxed);
+    loop {
+        pipe.write_all(&block)?;
+        std::thread::sleep(BLOCK_INTERVAL);
+    }
 }
 
 /// The digests of all files below some directories.

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_metad_raft::RestoredState;
-use ullage_metad_store::{Error, Seed, States, run_blocking};
+use ullage_metad_store::{Error, Pace, Seed, States, run_blocking};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::cluster_ca::{self, Fingerprint};
 use ullage_model::fat::query;
@@ -340,16 +340,16 @@ impl Restore {
     async fn replay(&self, source: &Arc<dyn BackupSource>) -> Result<Option<Candidate>, RestoreError> {
         let Some(from) = source.vendors() else {
             let (source, states, ca) = (Arc::clone(source), Arc::clone(&self.states), self.ca.clone());
-            let replay = move || {
+            let replay = move |pace: &mut Pace| {
                 let Some(chain) = source.open().map_err(RestoreError::Source)? else {
                     return Ok(None);
                 };
                 ca.check(&chain.last_header).map_err(RestoreError::Source)?;
                 let (seed, newest_founded) = (states.scratch("restore")?, chain.newest_founded);
-                let replayed = replay::replay(chain, &seed, &mut log_progress())?;
+                let replayed = replay::replay(chain, &seed, pace, &mut log_progress())?;
                 Candidate::new(seed, replayed, None, newest_founded).map(Some)
             };
-            return run_blocking(self.states.blocks(), replay).await?;
+            return Pace::default().run(self.states.blocks(), replay).await;
         };
         let catalog = self.catalog();
         let plan = plan(&catalog, from).await?.1;

@@ -20,7 +20,7 @@ use ullage_files::atomic::AtomicFile;
 use ullage_metad_raft::RestoredState;
 use ullage_metad_raft::recovery::OpenedReplica;
 use ullage_metad_raft::stored::{APPLIED_ROW, Position, decode, log_id};
-use ullage_metad_store::{Error, RECOVERED, Seed, StateSnapshot, States, run_blocking};
+use ullage_metad_store::{Error, Pace, RECOVERED, Seed, StateSnapshot, States, run_blocking};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::restore::{self, RestoreOrigin};
 use ullage_model::fat::{cluster_ca, epoch, query};
@@ -119,7 +119,7 @@ fn load_saved(
 ) -> Result<RestoredState, Box<dyn std::error::Error>> {
     let chain = Chain::open(RECOVERED.to_owned(), Box::new(File::open(path)?))?;
     let seed = states.scratch("restore")?;
-    let header = replay::replay(chain, &seed, &mut log_progress())?.header;
+    let header = replay::replay(chain, &seed, &mut Pace::default(), &mut log_progress())?.header;
     let accepted = restore::accepted(seed.rows())?.filter(|row| row.preview_founded == header.founded_ms.0);
     // The other nodes may accept another preview while this one is down, and that must then supersede this state.
     let now = accepted.as_ref().map_or_else(wall_time, |_| header.time_ms);

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 use ullage_metad_raft::stored::digest::{self, Digest};
 use ullage_metad_raft::stored::{HotRead, HotRows, Machine as _, ModelMachine};
-use ullage_metad_store::{Budget, BulkLoad, Error, Seed, StateDatabase, StateWrite, run_blocking};
+use ullage_metad_store::{Budget, BulkLoad, Error, Pace, Seed, StateDatabase, StateWrite, run_blocking};
 use ullage_model::fat::lineage;
 use ullage_model::store::{Change, Overlay};
 
@@ -148,13 +148,14 @@ pub fn verify_chain(
 ) -> Result<Replayed, RestoreError> {
     let budget = Budget::new(VERIFY_MEMORY_BYTES, VERIFY_MEMORY_BYTES);
     let seed = Seed::create(scratch, &budget)?;
-    replay(chain, &seed, progress)
+    replay(chain, &seed, &mut Pace::default(), progress)
 }
 
 /// Loads `chain` into the empty database `seed`.
 pub(crate) fn replay(
     mut chain: Chain,
     seed: &Seed,
+    pace: &mut Pace,
     progress: &mut dyn FnMut(&Replayed),
 ) -> Result<Replayed, RestoreError> {
     let rows = seed.rows();
@@ -171,12 +172,14 @@ pub(crate) fn replay(
         done.full = chain.full.read_so_far().clone();
         let Some(changes) = block else { break };
         load.add(rows, changes)?;
+        pace.step()?;
         progress(&done);
     }
     let mut hot = finish_load(&mut load, rows)?;
     for segment in chain.segments {
         let (file, segment) = segment.map_err(RestoreError::Source)?;
         advance(rows, &mut hot, &mut done, &file, &segment)?;
+        pace.step()?;
         progress(&done);
     }
     Ok(done)
