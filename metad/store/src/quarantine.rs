@@ -9,7 +9,7 @@ use crate::error::Error;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const FILE: &str = "quarantine";
+pub(super) const FILE: &str = "quarantine";
 /// A disk that has damaged this many replicas needs an operator rather than another one.
 pub const KEPT_MAX: usize = 3;
 /// The marker is moved before the databases and the quarantine file last, so that no node starts on the rest after an interruption.

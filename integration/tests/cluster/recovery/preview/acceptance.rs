@@ -8,6 +8,7 @@ use crate::recovery::bucket::mark_time;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use std::collections::HashSet;
+use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use ullage_integration::daemon::{output_within, ready_deadline};
@@ -16,6 +17,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::preview::{self, Needs};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{DEFAULT_REGION, Request, Response, S3};
+use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{layout, settle};
 use ullage_s3_client::signing::sha256_hex;
 
@@ -115,6 +117,27 @@ async fn accepted_external_backup_has_no_effect_on_restarts_and_rebuilds() -> an
     store.lose_data(0)?;
     store.set_flag(0, "--restore-from", backup.display());
     accept_and_restart(&mut store).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_replica_stays_quarantined_when_it_is_moved_aside() -> anyhow::Result<()> {
+    let mut store = start(1, 2).await?;
+    wait_for_backup(&store.admin(0))?;
+    store.stop(0).await?;
+    let metad = layout::metad(&store.machine(0).data);
+    fs::remove_dir_all(metad.join("raft-log"))?;
+    store.set_flag(0, "--restore-from", "vendors");
+    store.set_flag(0, "--metadata-mirror", false);
+    store.machine(0).spawn()?;
+    preview::wait(&store.admin(0)).await?;
+    let reason = fs::read_to_string(metad.join("quarantine"))?;
+
+    store.start_and_accept().await?;
+    assert_eq!(
+        fs::read_to_string(metad.join("before-restore-1/quarantine"))?,
+        reason
+    );
+    expect_folders(&store.s3(0), &["first"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
