@@ -92,7 +92,7 @@ pub fn run<'a>(
         while !stop.is_cancelled() {
             let mut next = environment()?;
             next.surroundings.startup.set(Step::Opening);
-            crate::store::preview::end(&file.data)?;
+            crate::store::preview::end(&file.data, crate::recovery::restore::verify_saved)?;
             let damage = failure.as_ref().and_then(|error| rebuild::damage(file, error));
             if failure.is_none() || (damage.is_some() && rebuilds < start::REBUILDS_MAX) {
                 let deciding = Box::pin(start::run(file, &mut next, damage));

@@ -90,7 +90,7 @@ pub(super) async fn run(
         }
         node.stop().await;
         if has_finished(&blocking, stop).await {
-            preview::end(&file.data)?;
+            preview::end(&file.data, restore::verify_saved)?;
         }
         if result.inspect_err(|_| startup.end())? == End::Final || stop.is_cancelled() {
             return Ok(());

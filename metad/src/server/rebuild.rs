@@ -41,6 +41,10 @@ pub(super) fn damage(file: &MetadFile, error: &Error) -> Option<String> {
             reason
         }
         (Error::Damaged { .. }, _) => error.to_string(),
+        // A failed start of a standalone store leaves a replica with a cluster ID, which does not count as empty.
+        (Error::MetadataMissing { .. }, _) if file.restore_from.is_some() => {
+            "the replica is empty".to_owned()
+        }
         _ => return None,
     };
     // A node that was started for a restore follows the one that the operator has accepted elsewhere.

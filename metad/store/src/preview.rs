@@ -26,14 +26,17 @@ pub fn accept(data: &Path, backup: &Path) -> Result<(), Error> {
 }
 
 /// Deletes the preview. If it was accepted, also moves the earlier replica into a subdirectory, so that the node starts as after a
-/// recovery. An interrupted call can be repeated.
-pub fn end(data: &Path) -> Result<(), Error> {
+/// recovery. Nothing is moved unless `verify` finds the accepted file intact. An interrupted call can be repeated.
+pub fn end(data: &Path, verify: fn(&Path) -> Result<(), Error>) -> Result<(), Error> {
     let (preview, accepted) = (directory(data), data.join(ACCEPTED));
     if preview.exists() {
         drop(lock(&preview)?);
         remove_tree(&preview)?;
     }
     let is_accepted = accepted.exists();
+    if is_accepted {
+        verify(&accepted)?;
+    }
     if is_being_moved(data) || (is_accepted && !entries(data).is_empty()) {
         let kept = move_aside(data)?;
         tracing::warn!(directory = %kept.display(), "moved the metadata from before the restore aside");
@@ -85,7 +88,7 @@ mod tests {
             }
             begin(data, REPLACED).unwrap();
             move_replica(data, &parts[..moved], [kept.clone()]).unwrap();
-            end(data).unwrap();
+            end(data, |_| Ok(())).unwrap();
             assert!(entries(&kept) == parts && entries(data).is_empty(), "{moved}");
         }
     }

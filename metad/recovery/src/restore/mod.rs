@@ -11,7 +11,8 @@ pub mod vendor_replay;
 pub use replay::{Replay, Replayed, verify_chain};
 
 use crate::backup::vendors::LocalMarks;
-use crate::backup::{self, BackupPosition, Chain, Header, LOG_TARGET, format_time, wall_time};
+use crate::backup::{self, BackupError, BackupPosition, Chain, Header, LOG_TARGET, format_time, wall_time};
+use std::fmt::Display;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
@@ -85,6 +86,32 @@ pub fn save(header: &Header, rows: &impl Read, path: &Path) -> Result<(), Error>
         .map_err(Error::io("write", path))
 }
 
+/// Reads all of a file that [`save`] has written. Blocks.
+///
+/// # Errors
+/// Fails with the operator's next step if the file is damaged or unreadable.
+pub fn verify_saved(path: &Path) -> Result<(), Error> {
+    let read = || {
+        let mut reader = open_saved(path)?.full;
+        while reader.rows()?.is_some() {}
+        Ok(())
+    };
+    read().map_err(|error: BackupError| saved_error(path, error))
+}
+
+fn open_saved(path: &Path) -> Result<Chain, BackupError> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    Chain::open(name.into_owned(), Box::new(File::open(path)?))
+}
+
+fn saved_error(path: &Path, error: impl Display) -> Error {
+    let reason = format!(
+        "{error}. If this file is damaged, delete it, and start with --restore-from for a new preview. Any earlier metadata is still \
+         in the same directory, or in its subdirectory before-restore-N or before-recovery"
+    );
+    backup_error(path.display(), reason)
+}
+
 /// Loads the file that a recovery or an accepted preview has left in the data directory, if there is one.
 pub(crate) async fn first_state(
     local_marks: &LocalMarks,
@@ -101,8 +128,7 @@ pub(crate) async fn first_state(
     }
     let (marks, states) = (Box::pin(local_marks.read()).await, Arc::clone(opened.states));
     let load = move || {
-        let state =
-            load_saved(&path, &marks, &states).map_err(|error| backup_error(path.display(), error))?;
+        let state = load_saved(&path, &marks, &states).map_err(|error| saved_error(&path, error))?;
         Ok::<_, Error>(RestoredState {
             recovery_file: Some(path),
             ..state
@@ -117,7 +143,7 @@ fn load_saved(
     marks: &[BackupMark],
     states: &States,
 ) -> Result<RestoredState, Box<dyn std::error::Error>> {
-    let chain = Chain::open(RECOVERED.to_owned(), Box::new(File::open(path)?))?;
+    let chain = open_saved(path)?;
     let seed = states.scratch("restore")?;
     let header = replay::replay(chain, &seed, &mut Pace::default(), &mut log_progress())?.header;
     let accepted = restore::accepted(seed.rows())?.filter(|row| row.preview_founded == header.founded_ms.0);

@@ -11,18 +11,21 @@ use std::collections::HashSet;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use ullage_integration::admin_json::Admin;
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::disks::DiskStore;
 use ullage_integration::http1::Body;
 use ullage_integration::preview::{self, Needs};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{DEFAULT_REGION, Request, Response, S3};
+use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{layout, settle};
 use ullage_s3_client::signing::sha256_hex;
 
 /// Each step of an acceptance takes only milliseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+const DAMAGE_ADVICE: &str = "delete it, and start with --restore-from";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn is_refused_without_each_consent_and_takes_an_absent_disk_back_later() -> anyhow::Result<()> {
@@ -138,6 +141,71 @@ async fn damaged_replica_stays_quarantined_when_it_is_moved_aside() -> anyhow::R
         reason
     );
     expect_folders(&store.s3(0), &["first"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_accepted_state_changes_nothing_and_the_advice_gives_a_new_preview() -> anyhow::Result<()> {
+    let mut store = start(1, 2).await?;
+    let until = mark_time(&store.admin(0)).await?;
+    let mut state = store.admin(0).plain_backup()?;
+    write_folder(&store.s3(0), "second").await?;
+    store.stop(0).await?;
+    // As after a power cut that follows an acceptance. Only the digest at the end of the file reveals this damage.
+    let metad = layout::metad(&store.machine(0).data);
+    let accepted = metad.join("accepted.ullage-backup");
+    *state.last_mut().context("the backup is empty")? ^= 1;
+    fs::write(&accepted, state)?;
+    let before = Contents::read(vec![metad])?;
+
+    let output = output_within(&mut store.machine(0).command()?, ready_deadline())?;
+    let message = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        !output.status.success()
+            && message.contains(&*accepted.to_string_lossy())
+            && message.contains(DAMAGE_ADVICE),
+        "{output:?}"
+    );
+    before.expect_unchanged()?;
+
+    fs::remove_file(accepted)?;
+    store.start().await?;
+    expect_folders(&store.s3(0), &["first", "second"]).await?;
+    store.stop(0).await?;
+    store.set_flag(0, "--restore-from", "vendors");
+    store.set_flag(0, "--restore-until", until);
+    store.start_and_accept().await?;
+    expect_folders(&store.s3(0), &["first"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_store_is_restored_again_if_the_state_is_damaged_after_the_move() -> anyhow::Result<()> {
+    let mut store = Standalone::start(Options::single()).await?;
+    store.s3()?.create_bucket(BUCKET).await?;
+    write_folder(&store.s3()?, "first").await?;
+    let admin = Admin::for_standalone(&store)?;
+    wait_for_backup(&admin)?;
+    let state = admin.plain_backup()?;
+    store.stop().await?;
+    let metad = layout::metad(store.data());
+    let recovered = metad.join("recovered.ullage-backup");
+    fs::remove_dir_all(&metad)?;
+    fs::create_dir(&metad)?;
+    fs::write(&recovered, &state[..state.len() - 1])?;
+
+    store.spawn()?;
+    let status = store.wait_exit(ready_deadline()).await?;
+    let log = store.log()?;
+    ensure!(
+        !status.success() && log.contains(DAMAGE_ADVICE),
+        "{status}: {log}"
+    );
+
+    fs::remove_file(recovered)?;
+    let mut options = Options::single().at(store.data());
+    options.arguments.push("--restore-from=vendors".to_owned());
+    let restored = Standalone::start(options).await?;
+    preview::accept(&Admin::for_standalone(&restored)?).await?;
+    expect_folders(&restored.s3()?, &["first"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
