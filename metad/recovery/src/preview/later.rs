@@ -66,10 +66,11 @@ impl Restore {
         let vendors = query::vendor_rows(seed.rows(), query::Kinds::All)?;
         let source: Option<Arc<dyn BackupSource>> = match self.later_backup(*cluster, header, &vendors) {
             Some((end, true)) if end.position > known => Some(Arc::new(FromVendors::default())),
+            // The node's own replica may be older than the end of an external backup, and only reading that shows it.
             _ => self
                 .source
                 .until()
-                .filter(|_| found.is_none())
+                .filter(|_| found.is_none() || self.source.vendors().is_none())
                 .map(|_| self.source.newest()),
         };
         let newest = match &source {
