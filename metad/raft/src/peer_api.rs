@@ -10,11 +10,11 @@ use super::rounds::ReadIndexError;
 use super::snapshot_receiver::{self, SnapshotResponder};
 use super::types::{TypeConfig, decode, encode};
 use super::wire::{
-    self, APPEND, APPEND_BYTES_MAX, Addressed, AppendBytes, AppendStreamResult, COMMITTED, CommittedRequest,
-    DIGEST_MISMATCH, DIGESTS, DigestMismatch, DigestsRequest, HEARTBEAT, IDENTIFY, IdentifyRequest, JOIN,
-    JoinAnnouncement, OFFER_BYTES_MAX, PRE_VOTE, PeerError, PeerHeader, PeerInfo, PeerResponse, READ_INDEX,
-    ReadIndexRequest, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage, StreamHead, TRANSFER, VOTE,
-    VoteRequest, decode_append,
+    self, APPEND, APPEND_BYTES_MAX, Addressed, AppendBytes, AppendStreamResult, COMMITTED, Committed,
+    CommittedRequest, DIGEST_MISMATCH, DIGESTS, DigestMismatch, DigestsRequest, HEARTBEAT, IDENTIFY,
+    IdentifyRequest, JOIN, JoinAnnouncement, OFFER_BYTES_MAX, PRE_VOTE, PeerError, PeerHeader, PeerInfo,
+    PeerResponse, READ_INDEX, ReadIndexRequest, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage, StreamHead,
+    TRANSFER, VOTE, VoteRequest, decode_append,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -60,55 +60,31 @@ where
             Box::pin(async move { identify_self(&core, request).await })
         },
     );
-    let api = addressed(api, VOTE, group.clone(), |core, _from, body| {
-        Box::pin(vote(core, body))
+    let api = addressed(api, VOTE, &group, |core, _, body| vote(core, body));
+    let api = addressed(api, PRE_VOTE, &group, |core, _, body| pre_vote(core, body));
+    let api = addressed(api, HEARTBEAT, &group, |core, _, body| heartbeat(core, body));
+    let api = addressed(api, wire::CONFIRM, &group, |core, _, body| confirm(core, body));
+    let api = addressed(api, TRANSFER, &group, |core, _, body| transfer(core, body));
+    let api = addressed(api, JOIN, &group, join);
+    let api = addressed(api, READ_INDEX, &group, read_index);
+    let api = addressed(api, COMMITTED, &group, committed);
+    let api = addressed(api, DIGESTS, &group, |core, _, _: DigestsRequest| async move {
+        Ok(core.digests.all())
     });
-    let api = addressed(api, PRE_VOTE, group.clone(), |core, _from, body| {
-        Box::pin(pre_vote(core, body))
-    });
-    let api = addressed(api, HEARTBEAT, group.clone(), |core, _from, body| {
-        Box::pin(heartbeat(core, body))
-    });
-    let api = addressed(api, wire::CONFIRM, group.clone(), |core, _from, body| {
-        Box::pin(confirm(core, body))
-    });
-    let api = addressed(api, TRANSFER, group.clone(), |core, _from, body| {
-        Box::pin(transfer(core, body))
-    });
-    let api = addressed(api, JOIN, group.clone(), |core, from, body: JoinAnnouncement| {
-        Box::pin(async move { core.join(from, body.address).await.map_err(PeerError::from) })
-    });
-    let api = addressed(api, READ_INDEX, group.clone(), |core, from, body| {
-        Box::pin(read_index(core, from, body))
-    });
-    let api = addressed(
-        api,
-        COMMITTED,
-        group.clone(),
-        |core, from, body: CommittedRequest| Box::pin(async move { Ok(core.committed(from, body).await?) }),
-    );
-    let api = addressed(
-        api,
-        DIGESTS,
-        group.clone(),
-        |core, _from, _body: DigestsRequest| Box::pin(async move { Ok(core.digests.all()) }),
-    );
     let api = addressed(
         api,
         DIGEST_MISMATCH,
-        group.clone(),
-        |core, _from, body: DigestMismatch| {
-            Box::pin(async move {
-                core.handle_verdict(body.index, &body.digest);
-                Ok(())
-            })
+        &group,
+        |core, _, body: DigestMismatch| async move {
+            core.handle_verdict(body.index, &body.digest);
+            Ok(())
         },
     );
     let api = addressed(
         api,
         wire::CONDITION,
-        group.clone(),
-        |core, _from, _body: ConditionRequest| Box::pin(async move { Ok(core.condition()) }),
+        &group,
+        |core, _, _: ConditionRequest| async move { Ok(core.condition()) },
     );
     let group_for_append = group.clone();
     let api = api.stream(APPEND, move |state, peer, request| {
@@ -121,14 +97,12 @@ where
     })
 }
 
-type HandlerFuture<Resp> = BoxFuture<'static, Result<Resp, PeerError>>;
-
 /// Adds a route whose messages have a header that names the sender and the recipient.
-fn addressed<S, Req, Resp>(
+fn addressed<S, Req, Resp, F>(
     api: Api<S>,
     route: Route,
-    group: impl Fn(&S) -> Arc<Group> + Clone + Send + Sync + 'static,
-    handler: fn(Arc<Core>, u64, Req) -> HandlerFuture<Resp>,
+    group: &(impl Fn(&S) -> Arc<Group> + Clone + Send + Sync + 'static),
+    handler: impl Fn(Arc<Core>, u64, Req) -> F + Copy + Send + Sync + 'static,
 ) -> Api<S>
 where
     S: Clone + Send + Sync + 'static,
@@ -136,7 +110,9 @@ where
     PeerResponse<Resp>: Versioned + Send + 'static,
     Req: Send + 'static,
     Resp: Send + 'static,
+    F: Future<Output = Result<Resp, PeerError>> + Send + 'static,
 {
+    let group = group.clone();
     api.call(
         route,
         move |state,
@@ -237,6 +213,14 @@ async fn transfer(
 ) -> Result<TransferLeaderResponse<TypeConfig>, PeerError> {
     let handled = core.raft.handle_transfer_leader(request).await;
     handled.map_err(failed)
+}
+
+async fn join(core: Arc<Core>, from: u64, request: JoinAnnouncement) -> Result<(), PeerError> {
+    Ok(core.join(from, request.address).await?)
+}
+
+async fn committed(core: Arc<Core>, from: u64, request: CommittedRequest) -> Result<Committed, PeerError> {
+    Ok(core.committed(from, request).await?)
 }
 
 async fn read_index(core: Arc<Core>, from: u64, request: ReadIndexRequest) -> Result<u64, PeerError> {
