@@ -3,14 +3,11 @@
 //! The stream fails if the follower does not respond in time to outstanding requests.
 
 use super::link::Link;
-use super::network::{RaftRpcError, to_rpc_error, unreachable};
+use super::network::{RaftRpcError, ResponseFrames, open_stream, unreachable};
 use super::read_demand::ReadDemand;
 use super::types::{TypeConfig, decode, encode};
-use super::wire::{APPEND, AppendStreamResult, PeerError, RESPONSE_BYTES_MAX, StreamHead, encode_append};
-use bytes::Bytes;
+use super::wire::{APPEND, AppendStreamResult, StreamHead, encode_append};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use http::HeaderMap;
-use http_body_util::{BodyExt, StreamBody};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use parking_lot::Mutex;
 use prometheus::IntGauge;
@@ -19,10 +16,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep};
-use ullage_transport::client::{CallError, Target};
-use ullage_transport::frame::{FrameError, framed, messages};
-
-type ResponseFrames = BoxStream<'static, Result<Bytes, FrameError>>;
+use ullage_transport::client::Target;
+use ullage_transport::frame::framed;
 
 /// The maximum number of requests in flight. Entries that arrive in the meantime are sent as one request
 /// after the next response. More would not help: a follower that is syncing one request would not start on a
@@ -218,7 +213,6 @@ where
     let requests = stream::poll_fn(move |context| sending.lock().poll_next(context));
     let requests = requests.map(|request| encode_append(&request).map(|bytes| framed(&bytes)));
     let body = stream::once(std::future::ready(Ok(framed(&head)))).chain(requests);
-    let body = StreamBody::new(body.map(|bytes| bytes.map(http_body::Frame::data))).boxed_unsync();
     let mut receiver = AppendResponses {
         outgoing,
         in_flight_peak: link.in_flight_peak.clone(),
@@ -226,21 +220,7 @@ where
         idle: link.idle,
         ended: false,
     };
-    let opened = link.client.open(&target, APPEND.path, HeaderMap::new(), body);
-    let response = match tokio::time::timeout(link.idle, opened).await {
-        Ok(Ok(response)) => response,
-        Ok(Err(error)) => return Err(to_rpc_error(widened(error))),
-        Err(_) => return Err(unreachable("timed out opening the append stream").into()),
-    };
-    if !response.status().is_success() {
-        return Err(unreachable(format!(
-            "{} responded with status {}",
-            target.address,
-            response.status()
-        ))
-        .into());
-    }
-    receiver.responses = messages(response.into_body(), RESPONSE_BYTES_MAX);
+    receiver.responses = open_stream(link, &target, APPEND, body.boxed()).await?;
     let responses = stream::unfold(receiver, |mut receiver| async move {
         if receiver.ended {
             return None;
@@ -251,11 +231,6 @@ where
         Some((next, receiver))
     });
     Ok(responses.boxed())
-}
-
-/// Converts the error of a call that has no application errors to the general error type.
-pub(super) fn widened(error: CallError<std::convert::Infallible>) -> CallError<PeerError> {
-    error.and_then(|never| match never {})
 }
 
 #[cfg(test)]

@@ -10,7 +10,10 @@ use super::types::{TypeConfig, Vote};
 use super::wire::{
     self, Addressed, AppendBytes, HEARTBEAT, PRE_VOTE, PeerError, PeerResponse, TRANSFER, VOTE, encode_append,
 };
+use bytes::Bytes;
 use futures::{Stream, StreamExt};
+use http::HeaderMap;
+use http_body_util::{BodyExt as _, StreamBody};
 use openraft::alias::SnapshotOf;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -21,6 +24,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::RwLock;
@@ -29,9 +33,11 @@ use tokio_util::sync::CancellationToken;
 use ullage_metad_store::{SnapshotDirectory, run_blocking};
 use ullage_model::codec::Versioned;
 use ullage_transport::api::Route;
-use ullage_transport::client::CallError;
+use ullage_transport::client::{CallError, Target};
+use ullage_transport::frame::{FrameError, messages};
 
 pub(super) type RaftRpcError = RPCError<TypeConfig>;
+pub(super) type ResponseFrames = BoxStream<'static, Result<Bytes, FrameError>>;
 
 /// How long openraft waits before it retries an unreachable member.
 const BACKOFF: Duration = Duration::from_millis(250);
@@ -184,11 +190,36 @@ impl Connection {
 }
 
 /// Converts a failed request into an openraft error. A broken connection may be re-established immediately.
-pub(super) fn to_rpc_error(error: CallError<PeerError>) -> RaftRpcError {
+fn to_rpc_error(error: CallError<PeerError>) -> RaftRpcError {
     match error {
         CallError::Unknown { .. } => NetworkError::from_string(error.to_string()).into(),
         _ => unreachable(error).into(),
     }
+}
+
+/// Starts sending `body` to a streaming route, and returns the responses.
+pub(super) async fn open_stream(
+    link: &Link,
+    target: &Target,
+    route: Route,
+    body: BoxStream<'static, io::Result<Bytes>>,
+) -> Result<ResponseFrames, RaftRpcError> {
+    let body = StreamBody::new(body.map(|bytes| bytes.map(http_body::Frame::data))).boxed_unsync();
+    let opened = link.client.open(target, route.path, HeaderMap::new(), body);
+    let response = match tokio::time::timeout(link.idle, opened).await {
+        Ok(Ok(response)) => response,
+        Ok(Err(error)) => return Err(to_rpc_error(error.and_then(|never| match never {}))),
+        Err(_) => return Err(unreachable(format!("timed out opening the stream {}", route.path)).into()),
+    };
+    let status = response.status();
+    if !status.is_success() {
+        let reason = format!(
+            "{} responded to {} with status {status}",
+            target.address, route.path
+        );
+        return Err(unreachable(reason).into());
+    }
+    Ok(messages(response.into_body(), wire::RESPONSE_BYTES_MAX))
 }
 
 impl RaftNetworkV2<TypeConfig> for Connection {

@@ -2,17 +2,14 @@
 //! follower reports as missing. An interrupted transfer resumes where it stopped, because the follower keeps
 //! what it has received. Those checksums only protect the transfer, so both ends also verify the snapshot's rows.
 
-use super::append_stream::widened;
 use super::health::Health;
 use super::link::Link;
-use super::network::{to_rpc_error, unreachable};
+use super::network::{ResponseFrames, open_stream, unreachable};
 use super::state_machine::RAFT_ROWS;
 use super::types::{TypeConfig, Vote, decode, encode};
-use super::wire::{FileOffer, RESPONSE_BYTES_MAX, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage};
+use super::wire::{FileOffer, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage};
 use bytes::Bytes;
-use futures::stream::{BoxStream, StreamExt};
-use http::HeaderMap;
-use http_body_util::{BodyExt, StreamBody};
+use futures::stream::StreamExt;
 use openraft::alias::SnapshotOf;
 use openraft::errors::StreamingError;
 use openraft::raft::SnapshotResponse;
@@ -24,14 +21,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use ullage_metad_store::{Checksums, Error, Pace, SnapshotDirectory, run_blocking};
 use ullage_transport::client::Target;
-use ullage_transport::frame::{FrameError, framed, messages};
+use ullage_transport::frame::framed;
 
 /// Number of bytes that are read and sent at once.
 const BLOCK_BYTES: usize = 512 * 1024;
 /// Number of blocks that are read ahead of the connection.
 const READAHEAD_BLOCKS: usize = 4;
 
-type SnapshotResponseStream = BoxStream<'static, Result<Bytes, FrameError>>;
 type Body = mpsc::Sender<io::Result<Bytes>>;
 
 /// Keeps a damaged snapshot from being sent.
@@ -93,24 +89,7 @@ pub(super) async fn send(
     let (body, mut outgoing) = mpsc::channel::<io::Result<Bytes>>(READAHEAD_BLOCKS);
     body.try_send(Ok(framed(&head))).map_err(unreachable)?;
     let outgoing = futures::stream::poll_fn(move |context| outgoing.poll_recv(context));
-    let outgoing = StreamBody::new(outgoing.map(|bytes| bytes.map(http_body::Frame::data))).boxed_unsync();
-    let opened = link
-        .client
-        .open(target, SNAPSHOT.path, HeaderMap::new(), outgoing);
-    let response = match tokio::time::timeout(link.idle, opened).await {
-        Ok(Ok(response)) => response,
-        Ok(Err(error)) => return Err(to_rpc_error(widened(error)).into()),
-        Err(_) => return Err(unreachable("timed out opening the snapshot stream").into()),
-    };
-    if !response.status().is_success() {
-        return Err(unreachable(format!(
-            "{} responded to the snapshot with HTTP status {}",
-            target.address,
-            response.status()
-        ))
-        .into());
-    }
-    let mut responses = messages(response.into_body(), RESPONSE_BYTES_MAX);
+    let mut responses = open_stream(link, target, SNAPSHOT, outgoing.boxed()).await?;
     let wanted = loop {
         match next_response(&mut responses, link.idle).await? {
             SnapshotReceiverMessage::Alive => (),
@@ -145,7 +124,7 @@ pub(super) async fn send(
 }
 
 async fn next_response(
-    responses: &mut SnapshotResponseStream,
+    responses: &mut ResponseFrames,
     idle: Duration,
 ) -> Result<SnapshotReceiverMessage, StreamingError<TypeConfig>> {
     let next = tokio::time::timeout(idle, responses.next()).await;
