@@ -247,10 +247,9 @@ impl StateDatabase {
 
     /// Returns the write stalls since the database was opened.
     pub fn write_stalls(&self) -> Result<Stalls, Error> {
-        let others = Column::ALL.into_iter().map(Column::name).chain([RAFT_COLUMN]);
         match &self.backend {
             Backend::Rocks(db) => {
-                stalls::count_stalls(db, others).map_err(|error| state_error("inspect", error))
+                stalls::count_stalls(db, column_names()).map_err(|error| state_error("inspect", error))
             }
             Backend::Overlaid(..) | Backend::Delta(_) | Backend::Memory(_) => Ok(Stalls::default()),
         }
@@ -315,16 +314,7 @@ impl StateDatabase {
 
     /// Returns one of Raft's own rows.
     pub fn raft_row(&self, name: &'static str) -> Result<Option<Bytes>, Error> {
-        let db = match &self.backend {
-            Backend::Rocks(db) => db,
-            Backend::Overlaid(_, state) => return current(state).raft_row(name),
-            Backend::Delta(delta) => return delta.differences.raft_row(name),
-            Backend::Memory(state) => return Ok(state.image().raft_row(name)),
-        };
-        let found = db
-            .get_cf(family(db, RAFT_COLUMN)?, name)
-            .map_err(|error| state_error("read", error))?;
-        Ok(found.map(Bytes::from))
+        self.snapshot().raft_row(name)
     }
 
     /// Flushes everything written so far to disk, atomically across all columns. It blocks until that is
@@ -341,7 +331,7 @@ impl StateDatabase {
         let Backend::Rocks(db) = &self.backend else {
             return Ok(false);
         };
-        for name in Column::ALL.into_iter().map(Column::name).chain([RAFT_COLUMN]) {
+        for name in column_names() {
             let waiting = db.property_int_value_cf(family(db, name)?, properties::NUM_IMMUTABLE_MEM_TABLE);
             if waiting.map_err(|error| state_error("inspect", error))? > Some(0) {
                 return Ok(true);
@@ -435,6 +425,10 @@ impl StateDatabase {
             uncommitted_time,
         }
     }
+}
+
+pub(super) fn column_names() -> impl Iterator<Item = &'static str> {
+    Column::ALL.into_iter().map(Column::name).chain([RAFT_COLUMN])
 }
 
 pub(super) fn family<'a>(db: &'a DB, name: &str) -> Result<&'a ColumnFamily, Error> {

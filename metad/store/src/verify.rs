@@ -1,8 +1,8 @@
 //! Verifies a checkpoint of the state against RocksDB's own checksums, by reading every row. The checkpoint is opened as a separate
 //! database with its own cache, because cached blocks and open file descriptors would hide damaged and missing files.
 
-use super::options::{self, Budget, RAFT_COLUMN};
-use super::state::state_error;
+use super::options::{self, Budget};
+use super::state::{column_names, state_error};
 use crate::error::{Error, is_damage_on_read};
 use rocksdb::{DB, ReadOptions};
 use rustix::fs::{Mode, OFlags};
@@ -10,7 +10,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use ullage_files::rocksdb_records;
-use ullage_model::store::Column;
 
 const MEMORY_BYTES: usize = 4 * 1024 * 1024;
 const READAHEAD_BYTES: usize = 256 * 1024;
@@ -124,8 +123,4 @@ pub(super) fn columns(path: &Path, budget: &Budget) -> Result<(), Error> {
 
 pub(super) fn budget() -> Budget {
     Budget::new(MEMORY_BYTES, MEMORY_BYTES)
-}
-
-fn column_names() -> impl Iterator<Item = &'static str> {
-    Column::ALL.into_iter().map(Column::name).chain([RAFT_COLUMN])
 }
