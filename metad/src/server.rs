@@ -92,7 +92,7 @@ pub fn run<'a>(
         while !stop.is_cancelled() {
             let mut next = environment()?;
             next.surroundings.startup.set(Step::Opening);
-            crate::store::preview::end(&file.data)?;
+            crate::store::preview::end(&file.data, crate::recovery::restore::verify_saved)?;
             let damage = failure.as_ref().and_then(|error| rebuild::damage(file, error));
             if failure.is_none() || (damage.is_some() && rebuilds < start::REBUILDS_MAX) {
                 let deciding = Box::pin(start::run(file, &mut next, damage));
@@ -104,16 +104,6 @@ pub fn run<'a>(
                         failure = None;
                         preview::run(file, environment, Box::pin(start.until_changed(verdict)), &stop)
                             .await?;
-                        // The other services of the process have run in a read-only mode.
-                        if let Some(restart) = next
-                            .surroundings
-                            .restart
-                            .as_ref()
-                            .filter(|_| !stop.is_cancelled())
-                        {
-                            restart.cancel();
-                            stop.cancelled().await;
-                        }
                         next.surroundings.replica.clear();
                         continue;
                     }
@@ -259,7 +249,8 @@ impl Node {
             let (registry, standalone) = (environment.registry, environment.standalone);
             let member = ports.map(|ports| ports.certify(&data, &registry)).transpose()?;
             let mut config = file.node();
-            config.is_preview = environment.surroundings.replica.is_preview();
+            let preview = environment.surroundings.replica.preview();
+            config.is_preview = preview.is_some();
             config.surroundings = environment.surroundings;
             if let Some(standalone) = &standalone {
                 config.first_copies = standalone.first_copies;
@@ -277,7 +268,10 @@ impl Node {
                 registry: &registry,
                 clock: environment.clock,
                 random: &mut *environment.random,
-                group: GroupConfig::from(file),
+                group: GroupConfig {
+                    preview,
+                    ..GroupConfig::from(file)
+                },
                 peers: member.as_ref().map(|member| member.peers(file)),
                 raft_seed: environment.raft_seed,
                 issuing: member.as_ref().map(|member| member.issuer(file)),

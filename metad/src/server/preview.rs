@@ -1,7 +1,7 @@
 //! Runs the preview of a restore, until the operator accepts it or the node no longer needs it.
 //!
 //! The preview is a replica with one voter, in a directory of its own. It runs no background task that changes anything, and its
-//! vendors only serve reads. To its peers it looks empty. It needs a majority of them to be empty or to wait for a preview too, so that
+//! vendors only serve reads. No peer can join it. It needs a majority of them to be empty or to wait for a preview too, so that
 //! it cannot serve an old state beside a running cluster. The first peer that was started for a preview runs it, and the others wait.
 
 mod objects;
@@ -16,13 +16,14 @@ use crate::node::{FIRST_GROUP, Metad};
 use crate::raft::peers::{PeerInfo, identify};
 use crate::recovery::preview::{Previewed, Restore, RestoreCa};
 use crate::recovery::restore;
-use crate::store::{RECOVERED, preview};
+use crate::store::{RECOVERED, preview, track_blocking};
 use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use ullage_model::address;
 use ullage_model::fat::restore::{AcceptedRow, record_acceptance};
 use ullage_model::fat::{query, written_off};
@@ -37,8 +38,10 @@ const ACCESS_TIME: Duration = Duration::from_millis(1500);
 const RESTART_TIME: Duration = Duration::from_secs(60);
 /// The least time that more vendors get if the backup is not enough, whatever `vendors.dead_ms` is.
 const WAIT_MIN: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns when the preview has been accepted, `changed` has completed, or `stop` is cancelled.
+/// Returns when the preview has been accepted, `changed` has completed, or `stop` is cancelled. A process with other services is
+/// then stopping, and restarts unless it has received a signal.
 pub(super) async fn run(
     file: &MetadFile,
     environment: &(dyn Fn() -> Result<Environment, Error> + Sync),
@@ -56,6 +59,7 @@ pub(super) async fn run(
         };
         let site = environment.surroundings.mirror_site();
         let startup = environment.surroundings.startup.clone();
+        let restart = environment.surroundings.restart.clone();
         (
             environment.data,
             environment.surroundings.high_water,
@@ -64,6 +68,7 @@ pub(super) async fn run(
         let mut node = Node::start(&throwaway, environment).await?;
         let metad = Arc::clone(node.metad());
         let restore = prepare(file, &metad, source, site);
+        let blocking = TaskTracker::new();
         let result = tokio::select! {
             biased;
             () = stop.cancelled() => Ok(End::Final),
@@ -72,16 +77,33 @@ pub(super) async fn run(
                 Ok(End::Final)
             }
             never = restore.take_inventories() => match never {},
-            result = Box::pin(build_and_serve(file, &mut node, &restore)) => result,
+            result = track_blocking(&blocking, Box::pin(build_and_serve(file, &mut node, &restore))) => result,
         };
         startup.set(Step::Opening);
         drop((restore, metad));
+        // The other services of the process have run in a read-only mode. They stop first, as in any shutdown, because the gateway's last
+        // calls would otherwise wait for their timeouts.
+        let is_final = matches!(result, Ok(End::Final));
+        if let Some(restart) = restart.filter(|_| is_final && !stop.is_cancelled()) {
+            restart.cancel();
+            stop.cancelled().await;
+        }
         node.stop().await;
-        preview::end(&file.data)?;
-        if result.inspect_err(|_| startup.end())? == End::Final {
+        if has_finished(&blocking, stop).await {
+            preview::end(&file.data, restore::verify_saved)?;
+        }
+        if result.inspect_err(|_| startup.end())? == End::Final || stop.is_cancelled() {
             return Ok(());
         }
     }
+}
+
+/// Waits until no thread uses the files of a preview, or the node's own replica. A stopping node does not wait for long, because its next
+/// start deletes the preview.
+async fn has_finished(blocking: &TaskTracker, stop: &CancellationToken) -> bool {
+    blocking.close();
+    stop.run_until_cancelled(blocking.wait()).await.is_some()
+        || timeout(STOP_TIMEOUT, blocking.wait()).await.is_ok()
 }
 
 #[derive(PartialEq, Eq)]
@@ -248,6 +270,14 @@ async fn until_accepted(
             .collect();
         let present = restore.present(previewed);
         let mut report = report::build(file, metad, restore, previewed, &nodes, (&present, &readers))?;
+        for (address, node) in &nodes {
+            if node.as_ref().is_some_and(PeerInfo::hides_metadata) {
+                report.needs.discard_later = true;
+                report.later.push(format!(
+                    "The metadata node {address} has metadata that may be later. To see what it has, stop it, and run it with --recover-alone."
+                ));
+            }
+        }
         if let Some(consent) = consent {
             report.failure = match report.needs.refusal(consent) {
                 // A vendor that has just arrived already counts as present.
