@@ -304,7 +304,8 @@ impl Attempts {
                 if let Some(last_action) = self.record_unknown_outcome(&reason) {
                     return last_action;
                 }
-                reason
+                // The last attempt may have had too little time for a response.
+                self.stated_reason.clone().unwrap_or(reason)
             }
             CallFailure::NotLeader(named) => {
                 leader = named.filter(|named| !self.tried.contains(named));

@@ -73,8 +73,11 @@ impl Metad {
         }
         match self.preview.lock().report {
             Some(_) if READ_CALLS.contains(&path) => Ok(()),
-            Some(_) => Err(MetadError::Unavailable(PREVIEW_REASON.to_owned())),
-            None => Err(MetadError::Unavailable(self.describe_loading())),
+            // A vendor's owner cannot follow the advice for the operator.
+            None if path != calls::OWN_STATUS.spec.route.path => {
+                Err(MetadError::Unavailable(self.describe_loading()))
+            }
+            _ => Err(MetadError::Unavailable(PREVIEW_REASON.to_owned())),
         }
     }
 

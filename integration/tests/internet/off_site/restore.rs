@@ -239,6 +239,12 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     home.friends[0].run(&["--cluster-address", &address])?;
     let report = expect_refusal_without(&home, NAMES[1]).await?;
     assert_eq!(report.unreadable_objects, Some(1));
+    let output = home.friends[0].command(&["status"])?.output()?;
+    let shown = String::from_utf8_lossy(&output.stdout);
+    ensure!(
+        shown.contains("Nothing needs to be done") && !shown.contains("internet connection"),
+        "{output:?}"
+    );
     preview::accept(&home.admin()).await?;
     let s3 = home.s3();
     settle::during(Fault::Restore, settle::deadline(), async || {
