@@ -1,6 +1,6 @@
 //! `ullage admin restore`: describes the preview of a restore, and accepts it.
 
-use super::client::{self, Client, GatewayUnreachable, Raw};
+use super::client::{self, Client, Raw};
 use super::print::{self, Printer};
 use super::suggestion;
 use super::units::Unit;
@@ -173,7 +173,7 @@ async fn poll<R: JsonRequest<Response = Restore>>(
                 last_response = Instant::now();
                 activity(&restore.typed).to_owned()
             }
-            Err(error) if is_restart(&error) && last_response.elapsed() < RESTART_TIMEOUT => {
+            Err(error) if client::is_unavailable(&error) && last_response.elapsed() < RESTART_TIMEOUT => {
                 "Waiting for the node to start again. If it has stopped, start it with the same flags."
                     .to_owned()
             }
@@ -182,11 +182,6 @@ async fn poll<R: JsonRequest<Response = Restore>>(
         progress.set_position_with_note(0, &note);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-fn is_restart(error: &anyhow::Error) -> bool {
-    // The HTTP client's own error means that the connection closed during the response.
-    error.is::<GatewayUnreachable>() || error.is::<reqwest::Error>() || client::is_server_error(error)
 }
 
 fn activity(restore: &Restore) -> &str {

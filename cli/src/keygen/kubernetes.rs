@@ -8,7 +8,6 @@
 
 use super::api_server::{ApiServer, SecretCreation};
 use crate::BadConfiguration;
-use anyhow::Context as _;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -146,9 +145,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<()> {
         Some(namespace) => namespace.clone(),
         None => server.namespace()?,
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
-    runtime.block_on(async {
+    crate::runtime()?.block_on(async {
         let labels: BTreeMap<&str, &str> = options
             .label
             .iter()

@@ -4,13 +4,13 @@
 //! other has all of its grants, and it has all of the other's limits. The values come from decoded rows, and so do not depend on
 //! the format level.
 
-use super::all_rows;
 use crate::namespace::identity::{self, AdminRights, Detail, EntityRow, PolicyText, operators};
 use crate::namespace::reports::{self, ConfigurationKind, ConfigurationRow};
 use crate::namespace::rows::{
     BucketDocumentKind, BucketRow, Grant, Grantee, Metadata, ObjectOwnership, UserPolicy,
 };
 use crate::namespace::{document, grants, outbox};
+use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError, stop_if};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -73,7 +73,7 @@ impl Access {
         access.grant("replication rules", outbox::replication(rows, row.bucket)?);
         access.grant("notification rules", outbox::notification(rows, row.bucket)?);
         let prefix = reports::configuration_key(row.bucket, ConfigurationKind::Inventory, "");
-        for inventory in all_rows::<ConfigurationRow>(rows, Column::Uploads, &prefix)? {
+        for inventory in rows.all_rows::<ConfigurationRow>(Column::Uploads, &prefix)? {
             access.grant(
                 "inventory reports",
                 inventory.schedule.map(|_| inventory.document),

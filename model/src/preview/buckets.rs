@@ -2,7 +2,7 @@
 
 use super::access::Access;
 use super::sentences::Subject;
-use super::{CREATED, Comparer, DELETED, all_rows};
+use super::{CREATED, Comparer, DELETED};
 use crate::levels::{FEATURES_LEVEL, FIRST_FORMAT_LEVEL};
 use crate::namespace::grants::{self, AccountBlockRow};
 use crate::namespace::rows::{BucketRow, PublicAccessBlock};
@@ -18,7 +18,7 @@ const LOCK_CONFIGURATIONS: &str = "Accepting discards the object lock configurat
 
 impl Comparer<'_> {
     pub(super) fn compare_buckets(&mut self) -> Result<(), StoreError> {
-        for now in all_rows::<BucketRow>(self.later, Column::Buckets, keys::BUCKETS)? {
+        for now in self.later.all_rows::<BucketRow>(Column::Buckets, keys::BUCKETS)? {
             if self
                 .restored
                 .get(Column::Buckets, &keys::bucket(now.bucket))?
@@ -27,7 +27,10 @@ impl Comparer<'_> {
                 self.discarded.add(CREATED, &Subject::new("bucket", &now.name));
             }
         }
-        for row in all_rows::<BucketRow>(self.restored, Column::Buckets, keys::BUCKETS)? {
+        for row in self
+            .restored
+            .all_rows::<BucketRow>(Column::Buckets, keys::BUCKETS)?
+        {
             self.compare_bucket(row)?;
         }
         for row in identity::all_accounts(self.restored)? {

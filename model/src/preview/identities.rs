@@ -5,7 +5,7 @@
 
 use super::access::{Access, may_have_effect};
 use super::sentences::{Sentences, Subject};
-use super::{CREATED, Comparer, all_rows};
+use super::{CREATED, Comparer};
 use crate::ids::UserId;
 use crate::levels::{FEATURES_LEVEL, FIRST_FORMAT_LEVEL, SIGN_OUTS_LEVEL};
 use crate::namespace::identity::{self, Change, EntityRow, EntityUpdate, Kind, ROOT_NAME, sign_outs};
@@ -182,10 +182,10 @@ fn access_keys(rows: &dyn Read) -> Result<BTreeMap<String, AccessKeyRow>, StoreE
 /// Includes the users that have no `EntityRow`.
 fn entities(rows: &dyn Read) -> Result<BTreeMap<UserId, EntityRow>, StoreError> {
     let mut found = BTreeMap::new();
-    for row in all_rows::<UserRow>(rows, Column::Users, keys::USERS)? {
+    for row in rows.all_rows::<UserRow>(Column::Users, keys::USERS)? {
         found.insert(row.user, EntityRow::bare_user(row.user, &row.name));
     }
-    for row in all_rows::<EntityRow>(rows, Column::Users, identity::keys::ENTITIES)? {
+    for row in rows.all_rows::<EntityRow>(Column::Users, identity::keys::ENTITIES)? {
         found.insert(row.id, row);
     }
     Ok(found)

@@ -15,14 +15,13 @@ mod sentences;
 
 pub use objects::{ObjectCounts, count_objects};
 
-use crate::codec::Versioned;
 use crate::fat::query::{self, Kinds};
 use crate::fat::rows::VendorState;
 use crate::fat::{member, names};
 use crate::namespace::encryption::kms;
 use crate::namespace::outbox::{self, Target};
 use crate::step::{LogPosition, Step, TransitionError};
-use crate::store::{Change, Column, KeyRange, Read, StoreError};
+use crate::store::{Change, Read, StoreError};
 use access::Access;
 use sentences::{Sentences, Subject};
 
@@ -179,8 +178,4 @@ impl Comparer<'_> {
         );
         self.widened.add(&template, subject);
     }
-}
-
-fn all_rows<T: Versioned>(rows: &dyn Read, column: Column, prefix: &[u8]) -> Result<Vec<T>, StoreError> {
-    query::select(rows, column, &KeyRange::prefix(prefix), usize::MAX, |_| true)
 }

@@ -130,7 +130,10 @@ impl Layout {
         let stored = root.join(CREDENTIALS_FILE);
         let stored = stored.exists().then(|| Credentials::read(&stored)).transpose()?;
         // This moves the replica aside that an accepted restore replaces, which would otherwise count as resumed.
-        ullage_metad::store::preview::end(&root.join("metad"))?;
+        ullage_metad::store::preview::end(
+            &root.join("metad"),
+            ullage_metad::recovery::restore::verify_saved,
+        )?;
         let layout = Self {
             resumes_metadata: ullage_metad::recover::has_replica(&root.join("metad")),
             root,

@@ -47,12 +47,18 @@ pub(crate) async fn check(released: &Path) -> anyhow::Result<()> {
     rehearse(&mut store, &inline, &large).await?;
     friend.daemon.stop().await?;
     let after = relied_on(&friend)?;
-    let paths = before.keys().chain(after.keys());
-    let changed = BTreeSet::from_iter(paths.filter(|path| match (before.get(*path), after.get(*path)) {
-        // Every start of the agent appends a summary to its last segment. New records would go into a new segment.
-        (Some(before), Some(after)) if path.extension() == Some("seg".as_ref()) => !after.starts_with(before),
+    let is_changed = |path: &&PathBuf| match (before.get(*path), after.get(*path)) {
+        // Every start of the agent replaces the preallocated zeros of its last segment with a summary. New records would go into a new one.
+        (Some(before), Some(after)) if path.extension() == Some("seg".as_ref()) => {
+            let written = before
+                .iter()
+                .rposition(|byte| *byte != 0)
+                .map_or(0, |last| last + 1);
+            !after.starts_with(&before[..written])
+        }
         (before, after) => before != after,
-    }));
+    };
+    let changed = BTreeSet::from_iter(before.keys().chain(after.keys()).filter(is_changed));
     ensure!(changed.is_empty(), "the preview has changed {changed:?}");
 
     friend.run(&[])?;

@@ -150,7 +150,10 @@ impl Cluster {
             registry: self.registries[at].clone(),
         };
         if self.is_preview {
-            environment.surroundings.replica.select_none(true);
+            let start = ullage_metad::raft::config::PreviewStart {
+                hides_metadata: false,
+            };
+            environment.surroundings.replica.select_none(Some(start));
         }
         let node = Node::start_with_ca(&file, certificate_authority().into(), environment)
             .await

@@ -4,7 +4,7 @@
 
 use super::configurations::{self, BODY_BYTES_MAX, Family, by_id};
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
+use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
 use http::StatusCode;
@@ -14,7 +14,6 @@ use ullage_s3_protocol::configurations::{
     ConfigurationRequest, check_analytics, check_metrics, check_tiering,
 };
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::{Element, XmlWriter};
 use ullage_s3_protocol::{Reply, Result, S3Error};
 
