@@ -31,12 +31,13 @@ const NOT_PROBLEMS: [Code; 8] = [
     Code::DataUnderReplicated,
 ];
 /// These findings may hide others.
-const INCOMPLETE: [Code; 5] = [
+const INCOMPLETE: [Code; 6] = [
     Code::DiskStarting,
     Code::MetadataNoQuorum,
     Code::MetadataStarting,
     Code::MetadataUnconfirmed,
     Code::PlacementScanRunning,
+    Code::RestorePreview,
 ];
 
 #[derive(Debug, Default)]
@@ -245,6 +246,19 @@ mod tests {
         gateway.restart_after(2 * DAY);
         assert_eq!(gateway.run(MINUTE, &[&starting]), NONE);
         assert_eq!(gateway.run(MINUTE, &[]), ["the store is healthy again"]);
+    }
+
+    #[test]
+    fn preview_ends_no_reported_problem_and_is_reported_if_it_lasts() {
+        let (space, preview) = (finding(Code::SpaceLow, ""), finding(Code::RestorePreview, ""));
+        let mut gateway = Gateway::default();
+        assert_eq!(gateway.run(6 * MINUTE, &[&space]).len(), 1);
+        gateway.restart_after(MINUTE);
+        assert_eq!(gateway.run(4 * MINUTE, &[&preview]), NONE);
+        gateway.restart_after(MINUTE);
+        assert_eq!(gateway.run(10 * MINUTE, &[&space]), NONE);
+        gateway.restart_after(MINUTE);
+        assert_eq!(gateway.run(10 * MINUTE, &[&preview]), ["the store is unhealthy"]);
     }
 
     #[test]
