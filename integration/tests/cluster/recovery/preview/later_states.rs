@@ -48,6 +48,7 @@ async fn replica_that_is_no_ancestor_of_the_backup_needs_consent() -> anyhow::Re
     store.stop(0).await?;
 
     let copy = store.add_machine(&[Medium::Directory])?;
+    store.init_disk(copy, 0)?;
     store.remove_flag(copy, "--peers");
     store.set_flag(copy, "--restore-from", of_original);
     store.start_machine(copy).await?;
@@ -92,6 +93,7 @@ async fn key_stays_deleted_if_the_backup_that_shows_its_deletion_arrives_late() 
     // Only the third machine still has the backup on the vendors.
     for machine in 0..2 {
         store.disk(machine, 0).replace(Medium::Directory)?;
+        store.init_disk(machine, 0)?;
         store.machine(machine).spawn()?;
     }
     let report = preview::wait(&admin).await?;
