@@ -1,5 +1,6 @@
 //! No start creates an empty store by accident, and the separate gateway of a clone cannot change the original.
 
+use super::preview::wait_for_report;
 use crate::nodes::{ensure_rejected, wait_for_log};
 use anyhow::{Context as _, ensure};
 use std::fs;
@@ -307,6 +308,33 @@ async fn accepted_restore_uses_an_empty_directory_only_after_the_advised_command
     ensure!(fs::read_dir(store.path(0, 0))?.count() == 0);
     store.init_disk(0, 0)?;
     store.wait_for_disks(1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn preview_names_each_unused_path_until_it_is_initialised() -> anyhow::Result<()> {
+    let mut store = server()?;
+    store.start().await?;
+    let admin = store.admin(0);
+    let backup = store.nodes.directory().join("test.ullage-backup");
+    admin.run(&["backup", &backup.to_string_lossy()])?;
+    store.lose_data(0)?;
+    store.disk(0, 0).replace(Medium::Directory)?;
+    let missing = store.add_disk(0, Medium::Directory)?;
+    fs::remove_dir(store.path(0, missing))?;
+
+    store.set_flag(0, "--restore-from", backup.display());
+    store.machine(0).spawn()?;
+    for disk in [0, missing] {
+        let command = format!("ullage admin disk init {}", store.path(0, disk).display());
+        let is_advised = |report: &preview::Report| {
+            (report.absent.iter()).any(|it| it.contains("will not be used") && it.contains(&command))
+        };
+        wait_for_report(&admin, is_advised).await?;
+        store.init_disk(0, disk)?;
+        wait_for_report(&admin, |report| !is_advised(report)).await?;
+    }
+    preview::accept(&admin).await?;
+    store.wait_for_disks(2).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,9 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::ids::VendorId;
+use ullage_protocol::machine::PathState;
 use ullage_protocol::restore::PreviewReport;
 
-/// The most vendors that a sentence names.
+/// The most vendors that a sentence names, and the most paths that a report describes.
 const NAMES_MAX: usize = 20;
 
 /// `nodes` are the other peers and former members. The vendors that are `present` have shown their backups, and the `readers` serve reads.
@@ -78,6 +79,7 @@ pub(super) fn build(
     absent.extend(about(&needed, predicate, &advice));
     absent.extend(about(&gone, "Taken as destroyed", ""));
     absent.extend(about(&mute, "Present, but not serving objects yet", " A disk may still be starting. An agent of release 0.4.0 serves objects only once the restore is accepted."));
+    absent.extend(unused_paths(metad));
 
     for (address, node) in nodes {
         match node {
@@ -125,6 +127,24 @@ fn is_lone_node_without_disks(metad: &Metad, restore: &Restore) -> bool {
     let surroundings = &metad.config().surroundings;
     let is_node = surroundings.restart.is_some() && metad.client().is_some();
     is_node && !restore.has_peers && surroundings.disks.is_none() && surroundings.local_vendors.is_empty()
+}
+
+/// Describes the blank `--disk` paths that the node will not initialise. The cause of each includes the operator's next step.
+fn unused_paths(metad: &Metad) -> Vec<String> {
+    let Some(machine) = &metad.config().surroundings.disks else {
+        return Vec::new();
+    };
+    let machine = machine.borrow();
+    // A path with a known vendor is reported as that absent vendor.
+    let unused = (machine.disks.iter())
+        .filter(|disk| matches!(disk.state, PathState::Empty | PathState::Missing) && disk.vendor.is_none());
+    let sentences = unused.take(NAMES_MAX).map(|disk| {
+        format!(
+            "The --disk path {} will not be used, even after you accept, because {}.",
+            disk.path, disk.cause
+        )
+    });
+    sentences.collect()
 }
 
 fn about(vendors: &[&VendorRow], predicate: &str, advice: &str) -> Option<String> {
