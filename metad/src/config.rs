@@ -46,6 +46,8 @@ pub struct Surroundings {
     pub mirror_keys: SecretKeys,
     /// The data disks that a restore reads directly.
     pub local_vendors: Vec<Arc<dyn LocalVendor>>,
+    /// Set in a node without `--disk` or `--device`, which would keep all copies in its data directory.
+    pub lacks_disks: bool,
     pub key_shares: crate::key_shares::KeyShares,
     pub last_backup: LastBackup,
     pub log_overflow: LogOverflow,

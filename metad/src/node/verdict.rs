@@ -8,8 +8,8 @@ use crate::history::{
 use crate::leader::leadership::Leadership;
 use std::collections::BTreeSet;
 use ullage_model::fat::lineage::RollbackRow;
-use ullage_model::fat::query;
 use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::fat::{query, written_off};
 use ullage_model::ids::VendorId;
 use ullage_protocol::machine::PathState;
 
@@ -80,7 +80,9 @@ impl Metad {
             }
         };
         let has_stamp = stamps.values().any(Option::is_some);
-        let missed = self.disks_that_missed_the_start();
+        let mut missed = self.disks_that_missed_the_start();
+        // The operator has accepted a restore without these.
+        missed.extend(written_off::disks(&**state)?);
         let mut witnesses = Vec::new();
         for row in vendors {
             // An older copy may list every vendor as offline, so that alone must not end the wait.

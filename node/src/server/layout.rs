@@ -172,6 +172,7 @@ pub(super) fn surroundings(
         disks: roster.map(Roster::subscribe),
         kek_keys: local::keys(&read_keks(&config.secret_file)?),
         mirror_keys: secret_keys(cas),
+        lacks_disks: roster.is_none() && devices == [config.data.join("device")],
         local_vendors: local::readers(devices),
         ..Surroundings::default()
     })

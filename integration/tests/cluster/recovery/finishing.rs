@@ -120,8 +120,7 @@ async fn restore_keeps_the_layout_while_listed_disks_have_not_started() -> anyho
 async fn second_store_with_the_same_secret_advises_a_restore_from_the_friend() -> anyhow::Result<()> {
     let (mut store, mut anna) = start_with_friend().await?;
     store.kill(0)?;
-    store.add_machine(&[Medium::Directory; 2])?;
-    (0..2).try_for_each(|disk| store.init_disk(NEW, disk))?;
+    store.add_machine(&[])?;
     store.remove_flag(NEW, "--peers");
     store.machine(NEW).arguments.push(crate::create_store_in(0)?);
     store.start_machine(NEW).await?;

@@ -44,7 +44,8 @@ pub(super) fn build(
         time: header.time_ms,
         source: previewed.source.clone(),
         access: comparison.access.clone(),
-        lacks_disks: is_lone_node_without_disks(metad, restore)
+        lacks_disks: metad.config().surroundings.lacks_disks
+            && !restore.has_peers
             && (vendors.iter())
                 .all(|row| row.characteristics.is_off_site() || !present.contains(&row.vendor)),
         ..PreviewReport::default()
@@ -120,13 +121,6 @@ pub(super) fn build(
     }
     later.extend(comparison.later.iter().cloned());
     Ok(report)
-}
-
-/// The vendors of a separate metadata service, and those of a standalone store, may still be created after the acceptance.
-fn is_lone_node_without_disks(metad: &Metad, restore: &Restore) -> bool {
-    let surroundings = &metad.config().surroundings;
-    let is_node = surroundings.restart.is_some() && metad.client().is_some();
-    is_node && !restore.has_peers && surroundings.disks.is_none() && surroundings.local_vendors.is_empty()
 }
 
 /// Describes the blank `--disk` paths that the node will not initialise. The cause of each includes the operator's next step.

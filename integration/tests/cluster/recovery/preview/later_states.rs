@@ -6,6 +6,7 @@ use super::{
 };
 use anyhow::ensure;
 use std::fs;
+use std::time::{Duration, SystemTime};
 use ullage_integration::disks::Medium;
 use ullage_integration::nodes::NODE_PORT;
 use ullage_integration::preview::{self, Report};
@@ -53,6 +54,7 @@ async fn replica_that_is_no_ancestor_of_the_backup_needs_consent() -> anyhow::Re
     store.set_flag(copy, "--restore-from", of_original);
     store.start_machine(copy).await?;
     preview::accept(&store.admin(copy)).await?;
+    // The copy serves at once, although none of its disks can confirm its history.
     store.admin(copy).run(&["backup", &of_copy])?;
     store.stop(copy).await?;
 
@@ -80,8 +82,15 @@ async fn key_stays_deleted_if_the_backup_that_shows_its_deletion_arrives_late() 
     admin.run(&["backup", &backup.to_string_lossy()])?;
     admin.run(&["key", "delete", &thief.credentials().access_key])?;
     wait_for_backup(&admin)?;
-    write_folder(&store.s3(0), "second").await?;
+    // A disk reveals a later backup through its marks, which it gets with a heartbeat and saves every ten seconds.
+    let marks = store.path(2, 0).join("ullage-disk/device/backup/marks");
+    let known_by = SystemTime::now() + Duration::from_secs(3);
     settle::until(settle::deadline(), async || {
+        write_folder(&store.s3(0), "second").await?;
+        ensure!(
+            fs::metadata(&marks)?.modified()? > known_by,
+            "the marks are not saved"
+        );
         let backup = wait_for_backup(&admin)?;
         ensure!(backup["domains"] == 3, "{backup}");
         Ok(())
