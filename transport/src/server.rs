@@ -14,7 +14,6 @@ use crate::join_key::Binding;
 use crate::link::Link;
 use crate::network::{BoxStream, Listener};
 use crate::read_ahead::ReadAhead;
-use crate::reverse::Adopter;
 use crate::tls;
 use crate::unbuffered::Unbuffered;
 use futures::TryFutureExt;
@@ -119,13 +118,19 @@ pub fn serve(
     Box::pin(serve_with(listener, credentials, router, limits, None, stop))
 }
 
+/// Takes over connections that are not ordinary TLS clients, before the server's handshake.
+pub(crate) trait Adopt: Send + Sync {
+    /// Adopts `stream`, or returns it with all its bytes unread.
+    fn adopt_or_return(&self, stream: BoxStream) -> BoxFuture<'_, io::Result<Option<BoxStream>>>;
+}
+
 /// Like [`serve`]. An `adopter` gets the reversed connections.
 pub(crate) async fn serve_with(
     listener: Box<dyn Listener>,
     credentials: Credentials,
     router: axum::Router,
     limits: ServerLimits,
-    adopter: Option<Adopter>,
+    adopter: Option<Box<dyn Adopt>>,
     stop: CancellationToken,
 ) {
     let endpoint = Endpoint::new(credentials, router, limits, stop.clone());
@@ -136,7 +141,7 @@ async fn accept_connections(
     mut listener: Box<dyn Listener>,
     port: SharedPort,
     limits: ServerLimits,
-    adopter: Option<Adopter>,
+    adopter: Option<Box<dyn Adopt>>,
     stop: CancellationToken,
 ) {
     let server = Arc::new(Server {
@@ -190,7 +195,7 @@ async fn accept_connections(
 struct Server {
     port: SharedPort,
     limits: ServerLimits,
-    adopter: Option<Adopter>,
+    adopter: Option<Box<dyn Adopt>>,
     handshakes: Handshakes,
     /// Permits for connections without a certificate.
     anonymous: Semaphore,

@@ -5,7 +5,7 @@ use super::{MAGIC, PREAMBLE_BYTES, parse_preamble, target};
 use crate::client::Client;
 use crate::credentials::Credentials;
 use crate::network::{BoxStream, Listener};
-use crate::server::{ServerLimits, serve_with};
+use crate::server::{Adopt, ServerLimits, serve_with};
 use futures::future::BoxFuture;
 use std::io::{self, Cursor};
 use tokio::io::AsyncReadExt as _;
@@ -36,17 +36,13 @@ pub fn serve_port(
         credentials,
         router,
         limits,
-        Some(adopter),
+        Some(Box::new(adopter)),
         stop,
     ))
 }
 
-impl Adopter {
-    /// Adopts a reversed connection, and returns any other with all its bytes unread.
-    pub(crate) fn adopt_or_return(
-        &self,
-        mut stream: BoxStream,
-    ) -> BoxFuture<'_, io::Result<Option<BoxStream>>> {
+impl Adopt for Adopter {
+    fn adopt_or_return(&self, mut stream: BoxStream) -> BoxFuture<'_, io::Result<Option<BoxStream>>> {
         Box::pin(async move {
             let first = stream.read_u8().await?;
             if first != MAGIC[0] {
