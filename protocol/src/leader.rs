@@ -162,10 +162,17 @@ impl MetadAddresses {
         &self.known
     }
 
-    /// Records that `address` responded. It is called first from now on, unless another node is the leader.
+    /// Records that `address` responded. It replaces a first address only if that has failed, so that a follower's late response does
+    /// not displace the leader.
     pub fn responded(&mut self, address: &str) {
         self.failing.retain(|failing| failing != address);
-        self.prefer(address);
+        if self
+            .failing
+            .iter()
+            .any(|failing| Some(failing.as_str()) == self.first())
+        {
+            self.prefer(address);
+        }
     }
 
     /// Records that a node forwarded the call to `leader`. The leader is called first from now on, unless

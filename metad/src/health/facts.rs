@@ -191,7 +191,7 @@ fn history(
         let awaited = leadership.unchecked_vendors(rows, vendors, restore_stage.search())?;
         unchecked.extend(awaited.iter().map(|row| row.vendor));
     }
-    let adaptation = layout::adaptation(metad, leadership, rows)?;
+    let adaptation = layout::adaptation(metad.config(), leadership, rows, metad.clock().now())?;
     // Requests wait for that long without failing.
     let is_unconfirmed = !metad.is_witnessed() && leadership.health.started.elapsed() > 2 * GRACE_PERIOD;
     let (rollback, newer_backup) = (metad.rollback()?, metad.newer_backup()?);

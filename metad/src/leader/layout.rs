@@ -4,7 +4,7 @@
 //! it is corrected. A disk that is slow to start therefore never lowers the layout.
 
 use super::leadership::Leadership;
-use crate::node::Metad;
+use crate::config::MetadConfig;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,14 +123,14 @@ impl Hardware {
 /// The leader cannot know which other machines are about to report. It always waits as long as for the vendors of a new term, and as long
 /// as for an offline disk if it expects more.
 pub(crate) fn adaptation(
-    metad: &Metad,
+    config: &MetadConfig,
     leadership: &Leadership,
     rows: &dyn Read,
+    now: MonotonicTime,
 ) -> Result<Option<Adaptation>, StoreError> {
     let Some(restored) = written_off::restored_class(rows)? else {
         return Ok(None);
     };
-    let now = metad.clock().now();
     let hardware = Hardware::read(leadership, rows, now)?;
     let disks = hardware.expected_disks();
     // A disk that has enrolled counts even if its node was started without its path.
@@ -149,8 +149,8 @@ pub(crate) fn adaptation(
         .find_map(|class| Some(layout::recommend(class, &disks)).filter(|new| new != class));
     let lacks_machines = hardware.reports.len() < written_off::get(rows)?.machines;
     let wait_ms = match lacks_machines || hardware.starting_disk().is_some() {
-        true => metad.config().lost_after_ms,
-        false => metad.config().dead_ms,
+        true => config.lost_after_ms,
+        false => config.dead_ms,
     };
     let due = leadership.since + Duration::from_millis(wait_ms);
     let time_left = (!disks.is_empty()).then(|| due.since(now));

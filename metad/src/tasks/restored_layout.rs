@@ -33,7 +33,7 @@ impl Task for RestoredLayout {
         }
         self.next_poll = now + POLL_INTERVAL;
         let state = metad.stale();
-        let Some(adaptation) = layout::adaptation(metad, leadership, &state.snapshot())? else {
+        let Some(adaptation) = layout::adaptation(metad.config(), leadership, &state.snapshot(), now)? else {
             return Ok(TaskAction::Idle);
         };
         // After a rollback, the FAT does not show which disks the store has.

@@ -76,9 +76,10 @@ fn tries_all_addresses_without_delay_and_backs_off_between_rounds() {
 }
 
 #[test]
-fn prefers_last_responding_address_until_it_fails() {
+fn prefers_the_leader_until_it_fails() {
     let mut known = three();
-    known.responded("c");
+    known.forwarded_to("c");
+    known.responded("a");
     known.responded("nobody");
     assert_eq!(known.first(), Some("c"));
     let mut attempts = Attempts::new(RetryPolicy::Never, 1000);
