@@ -74,6 +74,13 @@ impl Metad {
                 .is_none(),
             false => record(is_proven.then_some(stamp)),
         };
+        if is_new && is_other_cluster {
+            tracing::warn!(
+                %vendor, cluster = %stamp.incarnation.cluster,
+                "a vendor of another store with the same secret has connected. To get that store back, start with an empty --data and \
+                 --restore-from off-site or vendors"
+            );
+        }
         if is_new && is_proven {
             self.evaluate_vendors(leadership)?;
         }

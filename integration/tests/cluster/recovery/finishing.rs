@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use ullage_admin_api::off_site::GetOffSite;
 use ullage_integration::admin_json::{Admin, Finding};
 use ullage_integration::content::Content;
+use ullage_integration::daemon::ullage;
 use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::friend::Friend;
 use ullage_integration::http1::Body;
@@ -120,21 +121,29 @@ async fn restore_keeps_the_layout_while_listed_disks_have_not_started() -> anyho
 async fn second_store_with_the_same_secret_advises_a_restore_from_the_friend() -> anyhow::Result<()> {
     let (mut store, mut anna) = start_with_friend().await?;
     store.kill(0)?;
+    // A friend cannot stop a store that has disks or vendors of its own, so this is only a metadata node.
     store.add_machine(&[])?;
-    store.remove_flag(NEW, "--peers");
-    store.machine(NEW).arguments.push(crate::create_store_in(0)?);
-    store.start_machine(NEW).await?;
-    let address = format!("{}:{NODE_PORT}", store.machine(NEW).ip);
+    let ip = store.machine(NEW).ip;
+    let address = format!("{ip}:{NODE_PORT}");
+    let mut metad = ullage(&[])?;
+    metad.args([
+        "metad",
+        "--listen",
+        &address,
+        "--peers",
+        &address,
+        "--admin-listen",
+        &format!("{ip}:0"),
+    ]);
+    metad.arg("--cluster-secret-file").arg(&store.nodes.secret_file);
+    metad.arg("--data").arg(&store.machine(NEW).data);
+    metad.arg(crate::create_store_in(0)?);
+    store.machine(NEW).daemon.spawn(metad)?;
     anna.run(&["--cluster-address", &address])?;
     settle::until(settle::deadline(), async || {
-        let advice = store
-            .wait_for_finding(NEW, "metadata_rolled_back")
-            .await?
-            .next_step;
-        ensure!(
-            advice.contains("by anna, and `--restore-from off-site`"),
-            "{advice}"
-        );
+        let log = store.machine(NEW).daemon.log()?;
+        let is_advice = |line: &str| line.contains("--restore-from off-site") && line.contains("anna");
+        ensure!(log.lines().any(is_advice), "{log}");
         Ok(())
     })
     .await?;
