@@ -256,8 +256,7 @@ impl Agent {
                 }
             }
             self.stop_accepting();
-            drop(backups);
-            self.heartbeats.backups.shut_down().await;
+            self.heartbeats.backups.shut_down(backups).await;
             self.membership.witness.shut_down().await;
             self.data_path.downloads.save().await;
             let closed = self.storage.shut_down().await;

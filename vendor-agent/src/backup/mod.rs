@@ -115,9 +115,11 @@ impl Backups {
         })
     }
 
-    /// Saves the marks. The future of [`Backups::run`] must have been dropped.
-    pub(crate) async fn shut_down(&self) {
-        if timeout(SHUTDOWN_TIMEOUT, self.store.save_marks()).await.is_err() {
+    /// Saves the marks. `running` is the future of [`Backups::run`]. It continues meanwhile, because a write that it abandoned would
+    /// still lock the device's backup directory.
+    pub(crate) async fn shut_down(&self, running: BoxFuture<'_, ()>) {
+        let saved = futures::future::select(Box::pin(self.store.save_marks()), running);
+        if timeout(SHUTDOWN_TIMEOUT, saved).await.is_err() {
             tracing::warn!("timed out saving the position of the newest metadata backup");
         }
     }
