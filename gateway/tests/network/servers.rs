@@ -17,6 +17,7 @@ use ullage_model::codec;
 use ullage_model::command::Command;
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_model::units::stored_bytes;
+use ullage_protocol::address_check::{AddressCheckOrders, AddressCheckReport};
 use ullage_protocol::chunk::{
     ChunkHeader, ChunkPart, ChunkRejection, ListCopiesReply, ListCopiesRequest, LocalFatCopy, ReadRequest,
 };
@@ -25,6 +26,7 @@ use ullage_protocol::metad::{
     SubmitManyReply, SubmitManyRequest, SubmitRequest, SubmitResult,
 };
 use ullage_protocol::probe::{PROBE_BYTES, Probe, ProbeCookie};
+use ullage_protocol::reachability::ReachabilityReport;
 use ullage_protocol::routes;
 use ullage_transport::api::{self, Api, Route, StreamRequest, StreamResponse};
 use ullage_transport::certificate_authority::CertificateAuthority;
@@ -142,7 +144,14 @@ pub async fn metad(
         MEMBERS => members,
         INVITE => invite,
     );
+    // A gateway makes these two calls in the background, and would count a node that lacks their routes as failed.
     let api = api
+        .call(route(routes::REACHABILITY), |_, _, _: ReachabilityReport| {
+            Box::pin(async { Ok::<_, MetadError>(EmptyMessage) })
+        })
+        .call(route(routes::ADDRESS_CHECKS), |_, _, _: AddressCheckReport| {
+            Box::pin(async { Ok::<_, MetadError>(AddressCheckOrders::default()) })
+        })
         .call(
             route(routes::STATUS),
             |(metad, node): MetadState, _, EmptyMessage| {
