@@ -123,6 +123,8 @@ pub const KEY_PROOF_LEVEL: u32 = 10;
 pub const PREVIEW_LEVEL: u32 = 10;
 /// Forgetting a disk dates its drain again, which distinguishes it from a disk that failed during a forced drain.
 pub const FORGET_DATE_LEVEL: u32 = 10;
+/// `DeleteLost` keeps an object whose holder has returned since the listing.
+pub const RETURNED_HOLDER_LEVEL: u32 = 10;
 /// Lifecycle rules measure ages in running time, and only the operator confirms a date.
 pub const RUNNING_AGE_LEVEL: u32 = 10;
 /// A vendor can name its host, which is then a failure domain.

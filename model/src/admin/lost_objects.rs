@@ -1,13 +1,14 @@
 //! Deletes an object version whose data is lost.
 //!
 //! The version is named by its internal ID and is evaluated in the command, so an object that was uploaded again or
-//! repaired after it was listed stays. No event is queued, because a replica may be the only intact copy.
-//!
-//! The listing of lost objects leaves out those with an offline holder: see [`crate::fat::written_off::OfflineHolders`].
+//! repaired after it was listed stays. So does one whose holder is merely offline, or has returned: see [`OfflineHolders`].
+//! No event is queued, because a replica may be the only intact copy.
 
 use crate::cluster_time::WallTime;
 use crate::fat::restore;
+use crate::fat::written_off::OfflineHolders;
 use crate::ids::VersionId;
+use crate::levels::RETURNED_HOLDER_LEVEL;
 use crate::namespace::lock::Removal;
 use crate::namespace::rows::VersionEntry;
 use crate::namespace::{bounds, bucket, delete, import, objects, version};
@@ -36,6 +37,11 @@ pub(super) fn delete(step: &mut Step<'_>, lost: &LostVersion) -> Result<Reply, T
         return Ok(Reply::Done);
     };
     if restore::is_searching(step)? || !objects::is_beyond_repair(step, &row)? {
+        return Ok(Reply::Done);
+    }
+    if step.level >= RETURNED_HOLDER_LEVEL
+        && objects::may_return(step, &row, &OfflineHolders::read(step)?, &mut 0)?
+    {
         return Ok(Reply::Done);
     }
     let live = version::live(step, bucket.bucket, &lost.key)?;

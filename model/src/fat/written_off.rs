@@ -4,7 +4,7 @@
 //! removes it like a [replaced](super::replacement) one. That waits until no chunk lists the disk and the operator has ended the
 //! quarantine, because it may hold copies that the restored FAT does not list. A disk that returns before then is an ordinary one again.
 //!
-//! `decide` never reads or writes the row, so it may exist at any format level.
+//! `decide` never writes the row, and reads it only from format level 10, so it may exist at any level.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;

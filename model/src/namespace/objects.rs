@@ -66,10 +66,7 @@ pub fn unreadable(
             any_chunk(rows, extents, left, |chunk| offline.is_unreadable(&chunk.row))
         };
         let is_match = is_lost || (!offline.is_empty() && any_extents(rows, version, left, is_offline)?);
-        let may_return = |extents: &[Extent], left: &mut usize| {
-            any_chunk(rows, extents, left, |chunk| holders.may_hold(&chunk.row))
-        };
-        let is_final = is_lost && !any_extents(rows, version, left, may_return)?;
+        let is_final = is_lost && !may_return(rows, version, &holders, left)?;
         are_lost.extend(is_match.then_some(is_final));
         Ok(is_match)
     })?;
@@ -82,6 +79,18 @@ pub fn unreadable(
         is_lost: is_lost && !is_searching,
     });
     Ok((objects.collect(), next))
+}
+
+/// Whether one of the `holders` may have a copy of a chunk of `version`.
+pub(crate) fn may_return(
+    rows: &dyn Read,
+    version: &VersionRow,
+    holders: &OfflineHolders,
+    left: &mut usize,
+) -> Result<bool, StoreError> {
+    any_extents(rows, version, left, |extents, left| {
+        any_chunk(rows, extents, left, |chunk| holders.may_hold(&chunk.row))
+    })
 }
 
 /// Whether `version` needs a lost chunk that no offered copies can restore. Unlike the listings, this ignores the

@@ -8,7 +8,7 @@ use crate::command::{Command, SessionCommand};
 use crate::fat::damage::DamagedCopy;
 use crate::fat::restore::{self, RestoreOrigin};
 use crate::fat::rows::ChunkLocation;
-use crate::ids::{CopyId, VendorId};
+use crate::ids::{CopyId, VendorId, VersionId};
 use crate::namespace::rows::Versioning;
 use crate::query::{Query, QueryResponse};
 use crate::reply::Reply;
@@ -85,18 +85,20 @@ fn lists_exactly_the_objects_with_lost_chunks() {
     assert!(world.count(Column::Chunks) > 0);
 }
 
+/// Returns whether the object is gone.
+pub(super) fn delete_lost(world: &mut World, key: &str, version: VersionId) -> bool {
+    let command = AdminCommand::DeleteLost(LostVersion {
+        bucket: "first".to_owned(),
+        key: key.to_owned(),
+        version,
+        now: WallTime(1),
+    });
+    world.submit(SessionCommand::Admin(Box::new(command)));
+    world.object(key).is_none()
+}
+
 #[test]
 fn deletes_a_lost_version_only_after_the_check_and_never_its_successor() {
-    let delete = |world: &mut World, key: &str, version| {
-        let command = AdminCommand::DeleteLost(LostVersion {
-            bucket: "first".to_owned(),
-            key: key.to_owned(),
-            version,
-            now: WallTime(1),
-        });
-        world.submit(SessionCommand::Admin(Box::new(command)));
-        world.object(key).is_none()
-    };
     let mut world = World::upgraded();
     let replaced = world.put("again", 1, CHUNK);
     let broken = world.put("broken", 2, 2 * CHUNK);
@@ -105,9 +107,9 @@ fn deletes_a_lost_version_only_after_the_check_and_never_its_successor() {
     let intact = world.put("again", 1, CHUNK);
     let changes = restore::record(&world.rows, RestoreOrigin::default()).expect("readable");
     world.rows.apply(changes);
-    assert!(!delete(&mut world, "broken", broken));
+    assert!(!delete_lost(&mut world, "broken", broken));
     assert_eq!(world.run(&Command::FinishRestoreCheck), Reply::Done);
-    assert!(!delete(&mut world, "again", replaced));
-    assert!(!delete(&mut world, "again", intact));
-    assert!(delete(&mut world, "broken", broken));
+    assert!(!delete_lost(&mut world, "again", replaced));
+    assert!(!delete_lost(&mut world, "again", intact));
+    assert!(delete_lost(&mut world, "broken", broken));
 }

@@ -1,5 +1,6 @@
 //! Chunks and objects whose copies are all offline, and the search for classes in use.
 
+use super::lost::delete_lost;
 use super::world::{CHUNK, World};
 use crate::cluster_time::ClusterTime;
 use crate::command::Command;
@@ -108,9 +109,7 @@ fn time_out(world: &mut World, vendor: VendorId) {
 #[test]
 fn object_is_lost_only_while_the_operator_has_written_off_its_holders() {
     let mut world = World::upgraded();
-    for key in ["at-2-3", "at-3-1", "at-1-2"] {
-        world.put(key, 1, CHUNK);
-    }
+    let [.., version] = ["at-2-3", "at-3-1", "at-1-2"].map(|key| world.put(key, 1, CHUNK));
     let [first, second, present] = [1, 2, 3].map(VendorId);
     for (vendor, path) in [(first, "/a"), (second, "/b")] {
         let mut row = query::vendor(&world.rows, vendor).unwrap().unwrap();
@@ -142,6 +141,10 @@ fn object_is_lost_only_while_the_operator_has_written_off_its_holders() {
     });
     set_state(&mut world, first.0, VendorState::Healthy);
     assert_unreadable(&world, 0, &["at-1-2"]);
+    assert!(
+        !delete_lost(&mut world, "at-1-2", version),
+        "its disk has returned"
+    );
     scan(&mut world, first);
     assert_unreadable(&world, 0, &[]);
     time_out(&mut world, first);
@@ -173,6 +176,7 @@ fn object_is_lost_only_while_the_operator_has_written_off_its_holders() {
     assert_eq!(world.run(&forget), Reply::Done);
     assert_eq!(world.run(&force), Reply::Done);
     assert_unreadable(&world, 0, &["at-1-2!"]);
+    assert!(delete_lost(&mut world, "at-1-2", version));
 }
 
 #[test]
