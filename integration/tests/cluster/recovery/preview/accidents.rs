@@ -173,6 +173,26 @@ async fn stolen_key_stays_deleted_when_the_emptied_bucket_is_restored() -> anyho
     expect_denial(&thief).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn stolen_key_stays_deleted_when_an_external_backup_replaces_the_working_store() -> anyhow::Result<()> {
+    let mut store = start(1, 2).await?;
+    let admin = store.admin(0);
+    let thief = create_user(&store, "careless")?;
+    let colleague = create_user(&store, "careful")?;
+    let backup = store.nodes.directory().join("old.ullage-backup");
+    admin.run(&["backup", &backup.to_string_lossy()])?;
+    let until = mark_time(&admin).await?;
+    admin.run(&["key", "delete", &thief.credentials().access_key])?;
+    store.stop(0).await?;
+
+    store.set_flag(0, "--restore-from", backup.display());
+    store.set_flag(0, "--restore-until", until);
+    let report = store.start_and_accept().await?;
+    ensure!(!report.needs.widen_access, "{report:?}");
+    expect_folders(&colleague, &["first"]).await?;
+    expect_denial(&thief).await
+}
+
 async fn expect_denial(s3: &S3) -> anyhow::Result<()> {
     let response = s3.retrying(Fault::Restore).get(BUCKET, "first/inline").await?;
     response.expect(403).map(drop)
