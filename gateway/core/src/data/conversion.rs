@@ -274,7 +274,7 @@ async fn read(
     let rule = rule(session).ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
     let shape = rule.stripe_shape_at(session.view().format_level, row.plaintext_bytes);
     let plan = Plan::for_conversion(Arc::clone(session), rule, (place, row.plaintext_bytes), permit?);
-    check_complete(engine, &plan, shape).await?;
+    check_complete(engine, &plan, row.plaintext_bytes, shape).await?;
     let sealed = SealedChunk {
         index: place.index,
         plaintext_bytes: row.plaintext_bytes,

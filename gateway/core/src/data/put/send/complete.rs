@@ -22,26 +22,30 @@ pub async fn send_complete(
     shape: Option<StripeShape>,
     id: ChunkId,
 ) -> Result<ValidatedChunk, Error> {
-    let mut rule = plan.class.rule_for(shape).into_owned();
-    rule.write_quorum = rule.copies;
     let encoded = EncodedChunk::new(engine, plan, chunk, shape).await?;
     if encoded.shape() != shape {
         return Err(Error::SlowDown(
             "the gateway has no memory for the parity of a converted chunk",
         ));
     }
-    let plan = plan.with_rule(rule);
+    let plan = complete(plan, shape);
     let placed = place_chunk(engine, &plan, encoded.copy_plaintext_bytes(), 0).await?;
     ChunkSender::new(engine, &plan, &encoded, id)
         .run(placed, shape.is_some())
         .await
 }
 
-/// Fails if too few vendors are online for [`send_complete`] to store a chunk in `shape`.
+/// Fails if [`send_complete`] lacks the vendors or the space for a chunk of `bytes` in `shape`. A conversion checks this first,
+/// because each of its attempts would otherwise read the chunk again, perhaps from a friend.
 ///
 /// # Errors
-/// `NotStored` with the number of vendors.
-pub async fn check_complete(engine: &Engine, plan: &Plan, shape: Option<StripeShape>) -> Result<(), Error> {
+/// `NotStored` with the number of vendors, or as [`place_chunk`].
+pub async fn check_complete(
+    engine: &Engine,
+    plan: &Plan,
+    bytes: u64,
+    shape: Option<StripeShape>,
+) -> Result<(), Error> {
     let needed = plan.class.rule_for(shape).copies;
     let online = online_vendors(engine, plan, needed).await?;
     if online < needed {
@@ -50,5 +54,15 @@ pub async fn check_complete(engine: &Engine, plan: &Plan, shape: Option<StripeSh
             plan.class.name
         )));
     }
-    Ok(())
+    let copy_bytes = shape.map_or(bytes, |shape| shape.shard_plaintext_bytes(bytes, 0));
+    // Dropping the placements returns their space.
+    place_chunk(engine, &complete(plan, shape), copy_bytes, 0)
+        .await
+        .map(drop)
+}
+
+fn complete(plan: &Plan, shape: Option<StripeShape>) -> Plan {
+    let mut rule = plan.class.rule_for(shape).into_owned();
+    rule.write_quorum = rule.copies;
+    plan.with_rule(rule)
 }
