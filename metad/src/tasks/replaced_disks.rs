@@ -41,9 +41,14 @@ impl Task for ReplacedDisks {
             .filter(|disk| disk.status.state == DiskState::Replaced);
         for row in replaced.filter_map(|disk| disk.row).chain(&written_off) {
             let vendor = row.vendor;
+            // A disk that has returned counts as offline until its heartbeats have been steady.
+            let has_returned = (leadership.soft.last_contact(vendor))
+                .is_some_and(|(at, _)| now.since(at) < Duration::from_millis(metad.config().stale_ms));
             match replacement::due(&rows, row)? {
                 Some(Stage::Rebuild) => tracing::info!(%vendor, "disk was replaced; rebuilding its data"),
-                Some(Stage::Remove) if disks::may_hold_unlisted(leadership, &rows, row)? => continue,
+                Some(Stage::Remove) if has_returned || disks::may_hold_unlisted(leadership, &rows, row)? => {
+                    continue;
+                }
                 Some(Stage::Remove) => {
                     tracing::info!(%vendor, "old disk is no longer needed; removing it")
                 }

@@ -253,6 +253,8 @@ async fn disk_init_keeps_a_disk_whose_removal_a_restore_can_undo() -> anyhow::Re
     preview::accept(&admin).await?;
     check(&mut ledger, &store.s3(0)).await?;
     ensure_rejected(&mut init(&store, 2)?, "does not list it as removed")?;
+    // The disk is taken back although no chunk lists it any longer.
+    admin.wait_until_healthy(settle::deadline()).await?;
     store.stop(0).await?;
     store.machine(0).arguments = arguments;
     store.start().await?;
