@@ -236,8 +236,10 @@ impl RepairOverview {
             let stored: u64 = spaces.iter().map(|(_, space)| space.used).sum();
             let leased: u64 = spaces.iter().map(|(_, space)| space.leased).sum();
             is_scanning_vendor |= stored > 0 && has_vendor_scan(row.vendor);
-            // Friends add nothing to the space that the store can use.
-            if row.state != VendorState::Revoked && !row.characteristics.is_off_site() {
+            let is_lost_disk = row.characteristics.disk().is_some()
+                && report_of(&reply, row.vendor).is_some_and(|it| it.plan.declared_lost);
+            // Neither these nor friends add to the space that the store can use.
+            if row.state != VendorState::Revoked && !is_lost_disk && !row.characteristics.is_off_site() {
                 vendor_count += 1;
                 are_disks &= row.characteristics.disk().is_some();
                 used += stored;

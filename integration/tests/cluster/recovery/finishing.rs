@@ -14,7 +14,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::nodes::NODE_PORT;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::{preview, settle};
+use ullage_integration::{metrics, preview, settle};
 use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
@@ -115,6 +115,29 @@ async fn restore_keeps_the_layout_while_listed_disks_have_not_started() -> anyho
 
     delete_lost(&admin, &store.s3(NEW).retrying(Fault::Restore)).await?;
     check_finished(&store, anna, "3+1 shards on 4 disks in 1 machine").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_downloads_nothing_from_the_friend_until_a_disk_can_store_it() -> anyhow::Result<()> {
+    let (mut store, mut anna) = start_with_friend().await?;
+    let admin = burn_and_restore(&mut store, &mut anna, 2, 0, VENDOR_TIMEOUT).await?;
+
+    let is_waiting = |it: &Finding| it.cause.ends_with("from anna; new writes are refused");
+    wait_without_wrong_advice(&admin, |all| all.iter().any(is_waiting)).await?;
+    let before = sent_bytes(&anna).await?;
+    settle::until(settle::deadline(), async || {
+        let page = store.machine(NEW).daemon.metrics().await?;
+        let failed = metrics::sum(&page, "ullage_gateway_conversions_failed_total", "");
+        ensure!(failed >= Some(30.0), "{failed:?} attempts have failed");
+        Ok(())
+    })
+    .await?;
+    let sent = sent_bytes(&anna).await? - before;
+    ensure!(sent < 4 * MIB, "the friend has sent {sent} bytes");
+    (0..2).try_for_each(|disk| store.init_disk(NEW, disk))?;
+
+    delete_lost(&admin, &store.s3(NEW).retrying(Fault::Restore)).await?;
+    check_finished(&store, anna, "2 copies on 2 disks in 1 machine").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -342,6 +365,9 @@ async fn check_finished(store: &DiskStore, mut friend: Friend, layout: &str) -> 
     admin.wait_until_healthy(settle::deadline()).await?;
     let status = admin.run(&["status"])?;
     ensure!(status.contains(layout), "{status}");
+    let summary = admin.status()?.summary;
+    let counted = summary.split([':', ',']).nth(1).context("no summary")?;
+    ensure!(layout.contains(counted), "the burnt disks count: {summary}");
     let disks = admin.run(&["disk", "list"])?;
     ensure!(!disks.contains(store.nodes.machines[0].daemon.name()), "{disks}");
     friend.daemon.kill()?;
@@ -349,6 +375,12 @@ async fn check_finished(store: &DiskStore, mut friend: Friend, layout: &str) -> 
         store.s3(NEW).check(BUCKET, key, content(key, length)).await?;
     }
     Ok(())
+}
+
+async fn sent_bytes(friend: &Friend) -> anyhow::Result<u64> {
+    let sent = |status: &Value| status["traffic"]["sent_bytes"].as_u64();
+    let status = friend.wait_for_status(|status| sent(status).is_some()).await?;
+    sent(&status).context("no traffic is reported")
 }
 
 fn removed_vendors(admin: &Admin) -> anyhow::Result<usize> {
