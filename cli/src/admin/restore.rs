@@ -106,6 +106,10 @@ fn is_decidable(restore: &Restore) -> bool {
 
 /// Returns the request that accepts `preview`, if the operator agrees to all that it needs.
 fn confirm(options: &Accept, preview: &Restore) -> anyhow::Result<RestoreAcceptance> {
+    ensure!(
+        !preview.lacks_disks,
+        "this node has no disks, so nothing was changed\nWhat to do: download your files, or start the node again with --disk"
+    );
     let id = preview.id.clone().unwrap_or_default();
     ensure!(
         options.id.as_ref().is_none_or(|given| *given == id),

@@ -33,6 +33,11 @@ impl Metad {
             let report = report.ok_or_else(|| {
                 invalid(&format!("{id} is not the current preview, which may have changed; run `ullage admin restore status` again"))
             })?;
+            if report.lacks_disks {
+                return Err(invalid(
+                    "this node has no disks, so it cannot take the store and its friends over; to do that, stop it, and start it again with --disk",
+                ));
+            }
             if let Some(refusal) = report.needs.refusal(consent) {
                 return Err(invalid(&refusal));
             }

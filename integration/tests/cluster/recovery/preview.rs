@@ -7,7 +7,7 @@ mod later_states;
 use super::bucket::mark_time;
 use super::nodes::directories;
 use anyhow::{Context as _, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fs;
@@ -157,6 +157,12 @@ async fn laptop_without_disks_gets_one_folder_back_from_a_friend() -> anyhow::Re
         text.contains("only to download files") && !text.contains("restore accept"),
         "{text}"
     );
+    let message = expect_acceptance_to_fail(&store.admin(laptop), &report, &CONSENTS)?;
+    ensure!(message.contains("with --disk"), "{message}");
+    let body = json!({"id": report.id, "discard_later": true, "without_absent": true, "widen_access": true});
+    acceptance::post_acceptance(&store, laptop, &body)
+        .await?
+        .expect(409)?;
     let s3 = store.s3(laptop);
     // The friend may not have connected to the gateway yet.
     settle::during(Fault::Restore, settle::deadline(), async || {

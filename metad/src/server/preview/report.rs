@@ -46,6 +46,7 @@ pub(super) fn build(
         access: comparison.access.clone(),
         lacks_disks: metad.config().surroundings.lacks_disks
             && !restore.has_peers
+            && vendors.iter().any(|row| row.characteristics.is_off_site())
             && (vendors.iter())
                 .all(|row| row.characteristics.is_off_site() || !present.contains(&row.vendor)),
         ..PreviewReport::default()

@@ -69,7 +69,7 @@ async fn is_refused_without_each_consent_and_takes_an_absent_disk_back_later() -
         let mut body =
             json!({"id": report.id, "discard_later": true, "without_absent": true, "widen_access": true});
         body[missing] = false.into();
-        post_acceptance(&store, &body).await?.expect(409)?;
+        post_acceptance(&store, 0, &body).await?.expect(409)?;
     }
     // Without a terminal, the command cannot ask.
     let mut unconfirmed = admin.command(&["restore", "accept"])?;
@@ -285,7 +285,7 @@ async fn kill_at_each_step(machines: usize) -> anyhow::Result<()> {
 
         let kept = format!("before-restore-{}", restores + 1);
         let body = json!({"id": report.id, "discard_later": true});
-        post_acceptance(&store, &body).await?.expect(200)?;
+        post_acceptance(&store, 0, &body).await?.expect(200)?;
         let requested = Instant::now();
         while !step.is_reached(&directories, &kept) {
             ensure!(requested.elapsed() < ready_deadline(), "{step:?} was not reached");
@@ -330,13 +330,17 @@ fn database_files(replicas: &[PathBuf]) -> anyhow::Result<HashSet<blake3::Hash>>
 }
 
 /// Sends the request of `restore accept`. Unlike the command, it neither checks the report first nor waits afterwards.
-async fn post_acceptance(store: &DiskStore, body: &Value) -> anyhow::Result<Response> {
+pub(super) async fn post_acceptance(
+    store: &DiskStore,
+    machine: usize,
+    body: &Value,
+) -> anyhow::Result<Response> {
     let body = body.to_string();
     let payload_hash = sha256_hex(body.as_bytes());
     let mut request = Request::object("POST", "v1/restore/accept", "");
     request.payload_hash = &payload_hash;
     let credentials = store.nodes.credentials.clone();
-    let client = S3::for_admin_api(store.admin(0).address(), credentials, DEFAULT_REGION);
+    let client = S3::for_admin_api(store.admin(machine).address(), credentials, DEFAULT_REGION);
     client.send(&request, Body::Bytes(body.as_bytes())).await
 }
 
