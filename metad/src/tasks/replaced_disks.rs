@@ -41,7 +41,7 @@ impl Task for ReplacedDisks {
             .filter(|disk| disk.status.state == DiskState::Replaced);
         for row in replaced.filter_map(|disk| disk.row).chain(&written_off) {
             let vendor = row.vendor;
-            // A disk that has returned counts as offline until its heartbeats have been steady.
+            // A disk that has returned counts as offline until a gateway has reached it, and its heartbeats are steady.
             let has_returned = (leadership.soft.last_contact(vendor))
                 .is_some_and(|(at, _)| now.since(at) < Duration::from_millis(metad.config().stale_ms));
             match replacement::due(&rows, row)? {
